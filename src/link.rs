@@ -61,3 +61,53 @@ pub enum Terminus {
     /// A transaction coordinator (targets).
     Coordinator,
 }
+
+/// A router's place in a network (`router.mode`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Mode {
+    #[default]
+    Standalone,
+    Interior,
+    Edge,
+}
+
+impl Mode {
+    /// Returns the name used in configuration and management.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Mode::Standalone => "standalone",
+            Mode::Interior => "interior",
+            Mode::Edge => "edge",
+        }
+    }
+
+    pub(crate) fn from_name(name: &str) -> Option<Mode> {
+        [Mode::Standalone, Mode::Interior, Mode::Edge].into_iter().find(|mode| mode.name() == name)
+    }
+}
+
+/// The `role` of a listener or connector, and so of its connections.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Role {
+    #[default]
+    Normal,
+    InterRouter,
+    RouteContainer,
+    Edge,
+}
+
+impl Role {
+    /// Returns the name used in configuration and management.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Role::Normal => "normal",
+            Role::InterRouter => "inter-router",
+            Role::RouteContainer => "route-container",
+            Role::Edge => "edge",
+        }
+    }
+
+    pub(crate) fn from_name(name: &str) -> Option<Role> {
+        [Role::Normal, Role::InterRouter, Role::RouteContainer, Role::Edge].into_iter().find(|role| role.name() == name)
+    }
+}

@@ -76,6 +76,10 @@ impl Arguments {
     fn options(&self) -> control::Options {
         control::Options { shards: self.shards, busy_poll_microseconds: self.busy_poll, moves: !self.debug_no_moves }
     }
+
+    fn overrides(&self) -> control::Overrides {
+        control::Overrides {}
+    }
 }
 
 /// Runs the program with the process's arguments.
@@ -102,11 +106,17 @@ pub fn run() -> ExitCode {
                 }
             }
             let is_default = arguments.config.is_none();
-            let result = serve::serve(arguments.config.as_deref(), unsupported, arguments.options(), |places| {
-                if is_default {
-                    serve::say_how_to_try(places);
-                }
-            });
+            let result = serve::serve(
+                arguments.config.as_deref(),
+                unsupported,
+                arguments.options(),
+                arguments.overrides(),
+                |places| {
+                    if is_default {
+                        serve::say_how_to_try(places);
+                    }
+                },
+            );
             exit_served(result)
         }
     }
@@ -136,7 +146,7 @@ fn exit_served(result: Result<(), String>) -> ExitCode {
 
 /// Serves in the background; whoever started it hears how that began.
 fn start_daemon(arguments: Arguments, unsupported: Unsupported) -> ExitCode {
-    let options = arguments.options();
+    let (options, overrides) = (arguments.options(), arguments.overrides());
     // The daemon's directory is another.
     let file = match arguments.config.map(std::path::absolute).transpose() {
         Ok(file) => file,
@@ -147,7 +157,7 @@ fn start_daemon(arguments: Arguments, unsupported: Unsupported) -> ExitCode {
         Ok(Side::Daemon(starter)) => std::cell::Cell::new(Some(starter)),
         Err(error) => return exit(Err(format!("ringway: the daemon can't be started: {error}"))),
     };
-    let result = serve::serve(file.as_deref(), unsupported, options, |_| {
+    let result = serve::serve(file.as_deref(), unsupported, options, overrides, |_| {
         starter.take().map(Starter::serves);
     });
     match (result, starter.take()) {

@@ -55,10 +55,11 @@ pub fn check(file: &Path, unsupported: Unsupported) -> Result<(), String> {
 
 /// Serves until it is told to stop; without a file, on the built-in configuration. `listening` is called once, when it
 /// serves.
-pub fn serve(
+pub(super) fn serve(
     file: Option<&Path>,
     unsupported: Unsupported,
     options: control::Options,
+    overrides: control::Overrides,
     listening: impl FnOnce(&[SocketAddr]),
 ) -> Result<(), String> {
     let (config, name) = match file {
@@ -74,7 +75,7 @@ pub fn serve(
         format!("{lines}\nringway: Exception: Cannot load configuration file {name}: {first}")
     };
     let config = config.map_err(cannot)?;
-    control::run(&config, options, listening).map_err(|error| match error {
+    control::run_with(&config, options, overrides, listening).map_err(|error| match error {
         ControlError::Configuration(line, text) => format!("{name}:{line}: {text}"),
         error => format!("ringway: {error}"),
     })

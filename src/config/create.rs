@@ -3,7 +3,7 @@
 use super::build;
 use super::problem::{Report, Unsupported};
 use super::section::{Attribute, Raw, Section};
-use super::types::{AddressConfig, FlowConfig, ListenerConfig, LogConfig};
+use super::types::{AddressConfig, Configured, FlowConfig, ListenerConfig, LogConfig};
 use super::{across, check};
 
 /// What can be made, or changed, while the router runs.
@@ -24,17 +24,28 @@ pub fn create(
     attributes: impl IntoIterator<Item = (String, Raw)>,
     router: &FlowConfig,
 ) -> Result<Created, String> {
+    let (_, created) = create_section(entity, attributes, router)?;
+    created.ok_or_else(|| format!("{entity}: can't be created"))
+}
+
+/// As [`create`], for any entity. Also returns the checked section.
+pub(crate) fn create_section(
+    entity: &str,
+    attributes: impl IntoIterator<Item = (String, Raw)>,
+    router: &FlowConfig,
+) -> Result<(Configured, Option<Created>), String> {
     let attributes = attributes.into_iter().map(|(name, value)| Attribute { name, line: 0, value }).collect();
     let section = Section { name: entity.to_string(), line: 0, attributes };
     let mut report = Report::new("", Unsupported::Allowed);
-    let created = check::check(&section, &mut report).and_then(|checked| {
+    let created = check::check(&section, &mut report).map(|checked| {
         across::check(std::slice::from_ref(&checked), &mut report);
-        match checked.entity.name {
+        let created = match checked.entity.name {
             "listener" => build::listener(&checked, &mut report).map(Created::Listener),
             "address" => build::address(&checked, router, &mut report).map(Created::Address),
             "log" => build::log(&checked, &mut report).map(Created::Log),
             _ => None,
-        }
+        };
+        (checked.configured(), created)
     });
     match (report.complaints(), created) {
         (complaints, _) if !complaints.is_empty() => Err(complaints.join("; ")),

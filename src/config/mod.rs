@@ -18,6 +18,7 @@ mod check;
 mod conf;
 mod create;
 mod json;
+mod lookup;
 mod map;
 mod problem;
 pub mod schema;
@@ -25,6 +26,7 @@ mod section;
 mod types;
 mod value;
 
+pub(crate) use create::create_section;
 pub use create::{create, Created};
 pub use problem::{ConfigError, Problem, Unsupported};
 pub use section::Raw;

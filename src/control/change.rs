@@ -3,12 +3,12 @@
 use super::http::{Bound, Site};
 use super::management::Management;
 use super::{listen, settings};
-use crate::config::{AddressConfig, AddressMatch, Config, ListenerConfig, LogConfig};
+use crate::config::{AddressConfig, AddressMatch, Config, Configured, ListenerConfig, LogConfig};
 use crate::dispatch::Table;
 use crate::management::{Change, Deleted, Made, Response, RowChange, RowUpdate, Snapshot, Status};
 use crate::memory::Memory;
 use crate::routing::{AddressAttributes, AddressRule};
-use crate::shard::{self, Order};
+use crate::shard::{self, Command, Order};
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -71,7 +71,7 @@ impl Management {
     pub(super) async fn change(&self, change: Change) -> Response {
         let result = match &change {
             Change::Create { entity, made: Made::Listener(listener) } => {
-                self.open_listener(&entity.identity, listener).await
+                self.open_listener(&entity.identity, listener, entity.section.as_ref()).await
             }
             Change::Create { made: Made::Address(address), .. } => self.add_address(address).await,
             Change::Delete { deleted: Deleted::Listener(identity), .. } => self.close_listener(identity).await,
@@ -84,8 +84,15 @@ impl Management {
         }
     }
 
-    async fn open_listener(&self, identity: &str, listener: &ListenerConfig) -> Result<(), Failure> {
+    async fn open_listener(
+        &self,
+        identity: &str,
+        listener: &ListenerConfig,
+        section: Option<&Configured>,
+    ) -> Result<(), Failure> {
         let bad = |error: &dyn std::fmt::Display| failure(Status::BadRequest, error);
+        let section = section.ok_or_else(|| failure(Status::InternalError, "the listener has no section"))?;
+        let endpoint = self.services.endpoint(section).map_err(|error| bad(&error))?;
         // Looking up a host's name may take long.
         let wanted = listener.clone();
         let bound = tokio::task::spawn_blocking(move || listen::bind(&wanted)).await.map_err(|error| bad(&error))?;
@@ -113,13 +120,12 @@ impl Management {
                 self.reporter.borrow_mut().listens(number, place);
             }
             numbers.push(number);
-            let socket = Arc::new(socket);
-            let (link_capacity, engine) = (listener.link_capacity, &engine);
-            let order = || {
-                let (socket, engine) = (socket.clone(), engine.clone());
-                Order::AddListener(shard::Listener { number, socket, link_capacity, engine })
-            };
-            self.shards.order_all(order).await;
+            let (link_capacity, engine) = (listener.link_capacity, engine.clone());
+            let added = shard::Listener { number, socket: Arc::new(socket), link_capacity, engine };
+            for shard in 0..self.shards.len() {
+                self.shards.command(shard, Command::SetEndpoint(added.clone(), endpoint.clone())).await;
+                self.shards.order(shard, Order::AddListener(added.clone())).await;
+            }
         }
         self.listeners.borrow_mut().numbers.insert(identity.to_owned(), Some(numbers));
         Ok(())

@@ -5,13 +5,14 @@ use super::change::{self, Listeners};
 use super::http::Http;
 use super::kept::{self, Kept, Requester};
 use super::report::Reporter;
+use super::services::Services;
 use super::shards::{Collected, Shards};
 use super::{settings, ControlError};
 use crate::config::Config;
 use crate::dispatch::{Answer, Request, Table};
 use crate::log::{Level, Module};
 use crate::management::{
-    self, Agent, Envelope, Figures, LogLine, Query, Received, Response, RowRead, Snapshot, Status, Step, Writer,
+    self, Agent, Envelope, Figures, LogLine, Plan, Query, Received, Response, RowRead, Snapshot, Status, Step, Writer,
 };
 use crate::memory::Memory;
 use crate::routing::AddressRules;
@@ -30,6 +31,7 @@ pub struct Management {
     pub(super) agent: RefCell<Agent>,
     pub(super) shards: Rc<Shards>,
     pub(super) reporter: Rc<RefCell<Reporter>>,
+    pub(super) services: Services,
     pub(super) http: Rc<Http>,
     pub(super) listeners: RefCell<Listeners>,
     /// The rules that every shard has.
@@ -50,25 +52,32 @@ pub struct Known {
     figures: Figures,
     listeners: Listeners,
     rules: AddressRules,
+    services: Services,
 }
 
 impl Known {
     /// `figures`: those that stay as they are.
-    pub fn new(config: &Config, figures: Figures, listeners: Listeners) -> Result<Known, ControlError> {
+    pub(super) fn new(
+        config: &Config,
+        figures: Figures,
+        listeners: Listeners,
+        services: Services,
+    ) -> Result<Known, ControlError> {
         let rules = settings::rules(config)?;
-        Ok(Known { agent: Agent::new(config, &figures), figures, listeners, rules })
+        Ok(Known { agent: Agent::new(config, &figures), figures, listeners, rules, services })
     }
 }
 
 impl Management {
     pub fn new(known: Known, shards: Rc<Shards>, reporter: Rc<RefCell<Reporter>>, http: Rc<Http>) -> Rc<Management> {
-        let Known { agent, figures, listeners, rules } = known;
+        let Known { agent, figures, listeners, rules, services } = known;
         let uses_marks = rules.rules().any(change::has_marks);
         let memory = listeners.memory().clone();
         Rc::new(Management {
             agent: RefCell::new(agent),
             shards,
             reporter,
+            services,
             http,
             listeners: RefCell::new(listeners),
             rules: RefCell::new(rules),
@@ -90,10 +99,18 @@ impl Management {
     async fn respond<'m>(
         self: &'m Rc<Self>,
         requester: Requester,
+        connection: u64,
         request: &management::Request,
         held: &mut Held<'m>,
     ) -> Response {
-        let step = self.agent.borrow_mut().begin(request);
+        let plan = self.agent.borrow_mut().plan(request);
+        let step = match plan {
+            Plan::Step(step) => step,
+            Plan::Edit(edit) => Step::Answer(match self.apply_edit(&edit, connection).await {
+                Ok(()) => self.agent.borrow_mut().commit(edit),
+                Err(refusal) => refusal,
+            }),
+        };
         match step {
             Step::Answer(response) => response,
             Step::Query(query) => self.query(requester, query, held).await,
@@ -252,7 +269,7 @@ async fn answer(management: Rc<Management>, request: Request) {
         }
         Received::Request(envelope, request) => {
             management.log(Level::Debug, format_args!("[C{connection}] Agent request {request}"));
-            let response = management.respond((shard, link), &request, &mut held).await;
+            let response = management.respond((shard, link), connection, &request, &mut held).await;
             if response.is_error() {
                 let operation = request.text("operation").unwrap_or("a request");
                 management.log(Level::Error, format_args!("Error performing {operation}: {}", response.description));

@@ -18,6 +18,7 @@
 
 mod change;
 mod cores;
+mod endpoints;
 mod http;
 mod kept;
 mod listen;
@@ -25,6 +26,7 @@ pub mod log;
 mod management;
 mod memory;
 mod report;
+mod services;
 mod settings;
 mod shards;
 
@@ -36,10 +38,10 @@ use self::http::Http;
 use self::log::Log;
 use self::management::{Known, Management};
 use self::report::Reporter;
+use self::services::Services;
 use self::shards::Shards;
 use crate::config::Config;
 use crate::log::{Level, Module};
-use crate::memory::Memory;
 use crate::routing::EdgeOutbox;
 use crate::shard::{self, Mailbox, Order, Report, Reports, ShardError, ShardHandle, ShardSettings};
 use std::cell::{Cell, RefCell};
@@ -108,15 +110,30 @@ pub struct Options {
     pub moves: bool,
 }
 
+/// Command-line settings beyond [`Options`].
+#[derive(Default)]
+pub(crate) struct Overrides {}
+
 /// Runs a router to its orderly end. `listening` is called once, when it serves, with where it listens.
 pub fn run(config: &Config, options: Options, listening: impl FnOnce(&[SocketAddr])) -> Result<(), ControlError> {
+    run_with(config, options, Overrides::default(), listening)
+}
+
+/// As [`run`], with all command-line settings.
+pub(crate) fn run_with(
+    config: &Config,
+    options: Options,
+    overrides: Overrides,
+    listening: impl FnOnce(&[SocketAddr]),
+) -> Result<(), ControlError> {
     // Before anybody can see that there is a router to stop.
     mask_signals(libc::SIG_BLOCK);
     let mut log = Log::open(config)?;
     let router_id = settings::router_id(config);
     let memory = Arc::new(memory::account(&config.router));
     announce(config, &router_id, &mut log);
-    let Sockets { listeners, http, places } = bind(config, &router_id, &memory, &mut log)?;
+    let services = Services::new(config, &router_id, &memory, &mut log)?;
+    let Sockets { listeners, endpoints, http, places } = bind(config, &services, &mut log)?;
     if let Err(error) = shard::raise_descriptor_limit() {
         log.write(Module::Server, Level::Warning, format_args!("the limit of open files can't be raised: {error}"));
     }
@@ -131,7 +148,9 @@ pub fn run(config: &Config, options: Options, listening: impl FnOnce(&[SocketAdd
         moves: options.moves,
     };
     let running = change::Listeners::new(config, &listeners, places.len() as u32, &router_id, &memory);
-    let shards = shard::spawn(settings, listeners).map_err(ControlError::Shard)?;
+    let setup = services.shard_setup(config, &overrides);
+    let listeners = listeners.into_iter().zip(endpoints).collect();
+    let shards = shard::spawn_with(settings, setup, listeners).map_err(ControlError::Shard)?;
     // Behind the shards: where io_uring is missing, their error says what to do.
     let runtime = match tokio_uring::Runtime::new(&tokio_uring::builder()) {
         // Never dropped: that would wait for its threads, and looking up a name or opening a file may take for ever.
@@ -154,7 +173,7 @@ pub fn run(config: &Config, options: Options, listening: impl FnOnce(&[SocketAdd
     log.flush();
     listening(&places);
     let figures = settings::figures(config, &router_id, shards.len());
-    let known = Known::new(config, figures, running)?;
+    let known = Known::new(config, figures, running, services)?;
     let reporter = Rc::new(RefCell::new(Reporter::new(log, places)));
     let result = runtime.block_on(serve(shards, http, reporter.clone(), known));
     reporter.borrow_mut().memory(&memory);
@@ -181,16 +200,22 @@ fn mask_signals(how: libc::c_int) {
 #[derive(Default)]
 struct Sockets {
     listeners: Vec<shard::Listener>,
+    /// One for each of `listeners`.
+    endpoints: Vec<shard::Endpoint>,
     http: Vec<http::Bound>,
     /// Where each listens, by its number.
     places: Vec<SocketAddr>,
 }
 
 /// Binds every listener.
-fn bind(config: &Config, router_id: &str, memory: &Arc<Memory>, log: &mut Log) -> Result<Sockets, ControlError> {
+fn bind(config: &Config, services: &Services, log: &mut Log) -> Result<Sockets, ControlError> {
     let mut all = Sockets::default();
-    for listener in &config.listeners {
-        let engine = Arc::new(settings::engine(listener, router_id, memory));
+    for (index, listener) in config.listeners.iter().enumerate() {
+        let invalid = |text| ControlError::Configuration(listener.line, text);
+        let ambiguous = || invalid("listener: give each listener a name or a line of its own".to_owned());
+        let section = config.listener_section(index).ok_or_else(ambiguous)?;
+        let endpoint = services.endpoint(&section).map_err(invalid)?;
+        let engine = Arc::new(settings::engine(listener, &services.router_id, &services.memory));
         let site = Rc::new(http::Site::new(listener));
         for socket in listen::bind(listener)? {
             let fault = |error| BindError { line: listener.line, place: listener.host.clone(), error };
@@ -207,6 +232,7 @@ fn bind(config: &Config, router_id: &str, memory: &Arc<Memory>, log: &mut Log) -
                 continue;
             }
             let (link_capacity, engine) = (listener.link_capacity, engine.clone());
+            all.endpoints.push(endpoint.clone());
             all.listeners.push(shard::Listener { number, socket: Arc::new(socket), link_capacity, engine });
         }
     }
@@ -238,10 +264,12 @@ async fn serve(
         pages.listen(bound).map_err(ControlError::Runtime)?;
     }
     let management = Management::new(known, asked.clone(), reporter.clone(), pages);
-    let ears = Ears { shards: asked, management, reporter: reporter.clone(), is_over: is_over.clone() };
+    management.start_services();
+    let ears =
+        Ears { shards: asked, management: management.clone(), reporter: reporter.clone(), is_over: is_over.clone() };
     let reading = tokio_uring::spawn(hear(reports.clone(), mailboxes.clone(), ears));
     let threads = shards.into_iter().map(|shard| shard.thread).collect();
-    let result = wait_for_end(&mailboxes, threads, &reporter).await;
+    let result = wait_for_end(&mailboxes, threads, &management).await;
     // The reader of reports may still be waiting for one: let it see that there is none to come.
     is_over.set(true);
     reports.ring();
@@ -258,8 +286,9 @@ fn join(thread: ShardThread) -> Result<(), ShardError> {
 async fn wait_for_end(
     mailboxes: &[Arc<Mailbox>],
     threads: Vec<ShardThread>,
-    reporter: &RefCell<Reporter>,
+    management: &Rc<Management>,
 ) -> Result<(), ControlError> {
+    let reporter = &management.reporter;
     let mut terminate = signal(SignalKind::terminate()).map_err(ControlError::Runtime)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(ControlError::Runtime)?;
     let mut quit = signal(SignalKind::quit()).map_err(ControlError::Runtime)?;
@@ -286,6 +315,7 @@ async fn wait_for_end(
             _ = quit.recv() => Some(libc::SIGQUIT),
             _ = hangup.recv() => {
                 reporter.borrow_mut().reopen_log();
+                tokio_uring::spawn(management.clone().reload_services());
                 continue;
             }
             _ = counters.recv() => {
@@ -347,12 +377,20 @@ async fn hear(reports: Arc<Reports>, mailboxes: Rc<[Arc<Mailbox>]>, ears: Ears) 
         let mut taken = 0;
         // Whatever it is, memory may be free behind it.
         heard.notify_one();
-        while let Some(report) = reports.poll() {
+        loop {
+            let (report, notification) = (reports.poll(), reports.poll_notification());
+            if report.is_none() && notification.is_none() {
+                break;
+            }
             taken += 1;
             if taken % REPORTS_AT_ONCE == 0 {
                 ears.shards.take_pages();
                 tokio::task::yield_now().await;
             }
+            if let Some((shard, notification)) = notification {
+                ears.management.handle_notification(shard, notification);
+            }
+            let Some(report) = report else { continue };
             match report {
                 Report::Request(request) => ears.management.request(request),
                 Report::Done { ticket, done } => ears.shards.done(ticket, done),

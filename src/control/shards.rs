@@ -3,9 +3,11 @@
 //! Whoever awaits an answer holds nothing up: the reader of reports passes it on. A shard that has ended answers nothing any
 //! more; then there is none.
 
-use crate::dispatch::{ConnectionRow, LinkRow, Page, RouterRow, Rows, Table};
+use crate::dispatch::{ConnectionRow, Dispatch, LinkRow, Notification, Page, RouterRow, Rows, Table};
 use crate::routing::AddressRow;
-use crate::shard::{Change, Mailbox, Order, PAGES_MAX};
+use crate::shard::{Change, Command, Mailbox, Order, PAGES_MAX};
+use crate::time::Time;
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, VecDeque};
 use std::rc::Rc;
@@ -43,6 +45,8 @@ pub struct Shards {
     lines: Vec<Line>,
     /// Who waits for changes, by their tickets.
     changes: RefCell<HashMap<u64, oneshot::Sender<bool>>>,
+    /// Callers that wait for a result, by ticket.
+    calls: RefCell<HashMap<u64, oneshot::Sender<Box<dyn Any + Send>>>>,
     next_ticket: Cell<u64>,
     /// A table each.
     collectors: [Collector; TABLES],
@@ -57,6 +61,7 @@ impl Shards {
         Rc::new(Shards {
             lines,
             changes: RefCell::default(),
+            calls: RefCell::default(),
             next_ticket: Cell::new(0),
             collectors: Default::default(),
         })
@@ -97,6 +102,52 @@ impl Shards {
     pub async fn order_all(&self, order: impl Fn() -> Order) {
         for shard in 0..self.len() {
             self.order(shard, order()).await;
+        }
+    }
+
+    /// Queues a command, waiting while the shard's queue is full. Only the commands of one task keep their order.
+    pub(super) async fn command(&self, shard: usize, mut command: Command) {
+        let Some(line) = self.lines.get(shard) else { return };
+        while let Err(back) = line.mailbox.command(command) {
+            command = back;
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    /// Queues a short function to run on a shard.
+    pub(super) async fn run(&self, shard: usize, task: impl FnOnce(&mut Dispatch, Time) + Send + 'static) {
+        self.command(shard, Command::Run(Box::new(task))).await;
+    }
+
+    /// Queues a short function to run on every shard.
+    pub(super) async fn run_all(&self, task: impl FnOnce(&mut Dispatch, Time) + Clone + Send + 'static) {
+        for shard in 0..self.len() {
+            self.run(shard, task.clone()).await;
+        }
+    }
+
+    /// Runs a short function on a shard and returns its result.
+    pub(super) async fn call<R: Send + 'static>(
+        &self,
+        shard: usize,
+        task: impl FnOnce(&mut Dispatch, Time) -> R + Send + 'static,
+    ) -> Option<R> {
+        self.lines.get(shard)?;
+        let ticket = self.next_ticket.replace(self.next_ticket.get() + 1);
+        let (sender, receiver) = oneshot::channel();
+        self.calls.borrow_mut().insert(ticket, sender);
+        let task = move |dispatch: &mut Dispatch, now| {
+            let value = Box::new(task(dispatch, now));
+            dispatch.notify(Notification::Reply { ticket, value });
+        };
+        self.run(shard, task).await;
+        receiver.await.ok()?.downcast().ok().map(|result| *result)
+    }
+
+    /// Completes a [`Shards::call`].
+    pub(super) fn reply(&self, ticket: u64, value: Box<dyn Any + Send>) {
+        if let Some(caller) = self.calls.borrow_mut().remove(&ticket) {
+            let _ = caller.send(value);
         }
     }
 

@@ -1,8 +1,9 @@
 //! What is known of a connection, to be shown.
 
-use super::{find, Dispatch};
+use super::{find, Dispatch, Profile};
 use crate::ids::ConnectionId;
 use crate::time::Time;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// What dispatch is told of a connection, and keeps to show it.
@@ -24,6 +25,7 @@ pub struct Facts {
     sends: u64,
     /// Management closed it.
     pub is_closing: bool,
+    pub(crate) profile: Arc<Profile>,
 }
 
 impl Facts {

@@ -26,9 +26,11 @@ mod direct;
 mod events;
 mod moving;
 mod notes;
+mod notification;
 mod opening;
 mod outbox;
 mod outputs;
+mod profile;
 mod proxies;
 mod report;
 mod requests;
@@ -39,6 +41,8 @@ mod trace;
 
 pub use connections::{ConnectionRow, CONNECTION_BYTES};
 pub use moving::Moved;
+pub(crate) use notification::Notification;
+pub(crate) use profile::Profile;
 pub use report::Report;
 pub use rows::{LinkRow, Page, RouterRow, Rows, Table};
 pub use service::{Answer, Request};
@@ -125,6 +129,7 @@ pub struct Dispatch {
     service: Service,
     /// Drained by the driver after each call, so it is as long as one call's work.
     reports: VecDeque<Report>,
+    notifications: VecDeque<Notification>,
     trace: Trace,
     /// Which shard this is, of how many.
     shard: ShardId,
@@ -220,6 +225,7 @@ impl Dispatch {
             outputs: Outputs::new(memory.clone()),
             packer: Packer::new(Pool::counted(limits::CHUNK_BYTES, PACKING_CHUNKS_KEPT, memory.clone())),
             reports: VecDeque::new(),
+            notifications: VecDeque::new(),
             trace: Trace::new(trace),
             shard,
             shards,

@@ -4,7 +4,7 @@ use super::proxies::Cargo;
 use super::Dispatch;
 use crate::ids::ShardId;
 use crate::mesh::parcel::{Decided, Happened};
-use crate::mesh::{Note, Parcel};
+use crate::mesh::{Message, Note, Parcel};
 use crate::payload::{Packer, Payload};
 use crate::time::Time;
 
@@ -29,14 +29,27 @@ impl Bytes<'_> {
 impl Dispatch {
     /// What another shard said. `run` does what follows.
     pub fn handle_parcel(&mut self, from: ShardId, mut parcel: Parcel, now: Time) {
+        self.outbox.notes_received += parcel.len() as u64;
         let mut notes = parcel.take_notes();
-        self.outbox.notes_received += notes.len() as u64;
-        let mut bytes = Bytes { left: parcel.bytes() };
-        for note in notes.drain(..) {
+        let (messages, left) = parcel.drain_messages();
+        let mut bytes = Bytes { left };
+        let (mut unread, mut read) = (notes.drain(..), 0);
+        for (position, message) in messages {
+            for note in unread.by_ref().take(position - read) {
+                self.handle_note(from, note, &mut bytes, now);
+            }
+            read = position;
+            self.handle_message(from, message, &mut bytes, now);
+        }
+        for note in unread {
             self.handle_note(from, note, &mut bytes, now);
         }
         self.apply_outputs();
         self.outbox.recycle(from, parcel, notes);
+    }
+
+    fn handle_message(&mut self, _from: ShardId, message: Message, _bytes: &mut Bytes<'_>, _now: Time) {
+        match message {}
     }
 
     fn handle_note(&mut self, from: ShardId, note: Note, bytes: &mut Bytes<'_>, now: Time) {

@@ -9,7 +9,7 @@
 use crate::ids::ShardId;
 use crate::limits;
 use crate::memory::Memory;
-use crate::mesh::{Note, Parcel};
+use crate::mesh::{Message, Note, Parcel};
 use crate::payload::Payload;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -54,9 +54,25 @@ impl Outbox {
 
     /// Tells a shard something.
     pub fn push(&mut self, to: ShardId, note: Note) {
+        self.fill(to, |parcel| parcel.push(note));
+    }
+
+    /// Sends a message, in order with notes. The receiver must consume exactly `head` and `payload`.
+    pub(crate) fn push_message(&mut self, to: ShardId, message: Message, head: &[u8], payload: &Payload) {
+        self.fill(to, |parcel| {
+            parcel.put(head);
+            for range in payload.ranges() {
+                parcel.put(range.as_slice());
+            }
+            parcel.push_message(message);
+        });
+    }
+
+    #[inline]
+    fn fill(&mut self, to: ShardId, add: impl FnOnce(&mut Parcel)) {
         let Some(bag) = self.bags.get_mut(usize::from(to.0)) else { return };
         self.notes_sent += 1;
-        bag.open.push(note);
+        add(&mut bag.open);
         if bag.open.len() >= PARCEL_NOTES_MAX || bag.open.bytes_len() >= PARCEL_BYTES_MAX {
             self.close(usize::from(to.0));
         }

@@ -2,11 +2,13 @@
 
 use super::change::{self, Change, RowChange};
 use super::datum::Datum;
+use super::edit::{Edit, Plan};
 use super::message::{Request, Response, Status};
 use super::out::Out;
 use super::query::{Figures, Query, RowRead};
 use super::schema::{EntityType, Schema, Source, DUMMY, MANAGEMENT, NODE};
 use super::store::{self, Entity, Store};
+use crate::config::schema::Operation;
 use crate::config::{Config, FlowConfig};
 use crate::limits;
 use crate::wire::value::Value;
@@ -29,7 +31,7 @@ pub enum Step {
 
 pub struct Agent {
     schema: Schema,
-    store: Store,
+    pub(super) store: Store,
     /// What an address has that doesn't say.
     flow: FlowConfig,
     /// As the configuration states it, whatever the router is.
@@ -60,7 +62,10 @@ impl Agent {
                 let text = format!("not served by this version ({}): {}", unserved.feature, unserved.instead);
                 attributes.insert(attribute.to_owned(), Datum::text(&text));
             }
-            agent.add(entity.type_name, name, attributes);
+            if let Some(kind) = agent.schema.find(entity.type_name) {
+                let entity = agent.store.make(&agent.schema, kind, name, attributes);
+                agent.store.keep(Entity { section: Some(configured.clone()), ..entity });
+            }
         }
         agent.add_router(config, figures);
         agent.add_logs(config);
@@ -129,13 +134,22 @@ impl Agent {
 
     /// What a request comes to.
     pub fn begin(&mut self, request: &Request) -> Step {
-        match self.handle(request) {
-            Ok(step) => step,
-            Err(refusal) => Step::Answer(refusal),
+        match self.plan(request) {
+            Plan::Step(step) => step,
+            Plan::Edit(edit) if edit.operation == Operation::Delete => Step::Answer(self.commit(edit)),
+            Plan::Edit(edit) => {
+                let text = format!("{}: only a running router can apply this change", edit.section.entity);
+                Step::Answer(refuse(Status::NotImplemented, text))
+            }
         }
     }
 
-    fn handle(&mut self, request: &Request) -> Result<Step, Refusal> {
+    /// As [`Agent::begin`], including the changes that need one of the control thread's services.
+    pub(crate) fn plan(&mut self, request: &Request) -> Plan {
+        self.handle(request).unwrap_or_else(|refusal| Plan::Step(Step::Answer(refusal)))
+    }
+
+    fn handle(&mut self, request: &Request) -> Result<Plan, Refusal> {
         let Some(operation) = request.text("operation") else {
             return Err(refuse(Status::BadRequest, "No 'operation' property"));
         };
@@ -149,7 +163,7 @@ impl Agent {
             return self.node_operation(&operation, request);
         }
         match kind.filter(|kind| self.schema.get(*kind).source != Source::Stored && !self.is_node(*kind)) {
-            Some(kind) => self.row_operation(&operation, kind, request),
+            Some(kind) => self.row_operation(&operation, kind, request).map(Plan::Step),
             None => self.entity_operation(&operation, kind, request),
         }
     }
@@ -178,14 +192,14 @@ impl Agent {
 
     // ── the management node ──
 
-    fn node_operation(&mut self, operation: &str, request: &Request) -> Result<Step, Refusal> {
+    fn node_operation(&mut self, operation: &str, request: &Request) -> Result<Plan, Refusal> {
         let entity_type = self.requested_type(request, "entityType")?;
         let wanted = |number: usize| entity_type.is_none_or(|base| self.schema.is_a(number, base));
         let types = self.schema.types().iter().enumerate().filter(|(number, _)| wanted(*number)).map(|(_, one)| one);
         let types = types.map(|one| (&one.long, one));
         let mut out = Out::default();
         match operation {
-            "QUERY" => return self.query(request, entity_type).map(Step::Query),
+            "QUERY" => return self.query(request, entity_type).map(Step::Query).map(Plan::Step),
             "GET-TYPES" => out.map(types, |out, one: &EntityType| {
                 out.list(&one.bases, |out, base| out.text(&self.schema.get(*base).long))
             }),
@@ -200,11 +214,11 @@ impl Agent {
             "GET-MGMT-NODES" => out.list::<()>([], |_, ()| {}),
             "GET-SCHEMA" => out.json(&self.schema.dump()),
             "GET-JSON-SCHEMA" => out.text(&self.json_schema(request)?),
-            "GET-LOG" => return Ok(Step::Log(count(request, "limit")?)),
+            "GET-LOG" => return Ok(Plan::Step(Step::Log(count(request, "limit")?))),
             "READ" => return self.entity_operation(operation, None, request),
             _ => return Err(not_implemented(operation, NODE)),
         }
-        Ok(Step::Answer(Response::ok(out)))
+        Ok(Plan::Step(Step::Answer(Response::ok(out))))
     }
 
     fn query(&self, request: &Request, entity_type: Option<usize>) -> Result<Query, Refusal> {
@@ -280,10 +294,10 @@ impl Agent {
         }
     }
 
-    fn entity_operation(&mut self, operation: &str, kind: Option<usize>, request: &Request) -> Result<Step, Refusal> {
+    fn entity_operation(&mut self, operation: &str, kind: Option<usize>, request: &Request) -> Result<Plan, Refusal> {
         if kind.is_none() {
             if let Some((kind, rest)) = self.row_of_identity(request) {
-                return self.row_operation_on(operation, kind, request, Some(rest));
+                return self.row_operation_on(operation, kind, request, Some(rest)).map(Plan::Step);
             }
         }
         let entity = self.find(kind, request)?;
@@ -292,7 +306,7 @@ impl Agent {
             return Err(not_allowed(operation, entity_type));
         }
         match operation {
-            "READ" => Ok(Step::Answer(self.show(entity, Status::Ok))),
+            "READ" => Ok(Plan::Step(Step::Answer(self.show(entity, Status::Ok)))),
             "UPDATE" => self.update(number, request),
             "DELETE" => self.delete(number),
             "CALLME" => {
@@ -300,7 +314,7 @@ impl Agent {
                 out.map(request.properties.iter().map(|(key, value)| (key, value)), |out, value| {
                     out.raw(value.bytes())
                 });
-                Ok(Step::Answer(Response::ok(out)))
+                Ok(Plan::Step(Step::Answer(Response::ok(out))))
             }
             _ => Err(not_implemented(operation, &entity_type.long)),
         }
@@ -311,7 +325,7 @@ impl Agent {
         Response::of(status, entity.show(kind, &self.shown(entity.kind)))
     }
 
-    fn create(&mut self, request: &Request) -> Result<Step, Refusal> {
+    fn create(&mut self, request: &Request) -> Result<Plan, Refusal> {
         let Some(body) = &request.attributes else {
             return Err(refuse(Status::BadRequest, "Body of request must be a map"));
         };
@@ -354,12 +368,18 @@ impl Agent {
         if entity_type.short == DUMMY {
             let response = self.show(&entity, Status::Created);
             self.store.keep(entity);
-            return Ok(Step::Answer(response));
+            return Ok(Plan::Step(Step::Answer(response)));
         }
-        made.map(|made| Step::Change(Change::Create { entity, made })).ok_or_else(|| not_allowed("CREATE", entity_type))
+        Ok(match made.ok_or_else(|| not_allowed("CREATE", entity_type))? {
+            (section, Some(made)) => {
+                let entity = Entity { section: Some(section), ..entity };
+                Plan::Step(Step::Change(Change::Create { entity, made }))
+            }
+            (section, None) => Plan::Edit(Edit { operation: Operation::Create, entity, section }),
+        })
     }
 
-    fn update(&mut self, number: u64, request: &Request) -> Result<Step, Refusal> {
+    fn update(&mut self, number: u64, request: &Request) -> Result<Plan, Refusal> {
         let Some(body) = &request.attributes else {
             return Err(refuse(Status::BadRequest, "Body of request must be a map"));
         };
@@ -375,12 +395,20 @@ impl Agent {
         let attributes = change::accept(entity_type, &fresh, |attribute| attribute.can_update, "update", "UPDATE")?;
         if entity_type.short == "log" {
             let config = change::log(entity, &attributes, &self.flow)?;
-            return Ok(Step::Change(Change::UpdateLog { number, attributes, config }));
+            return Ok(Plan::Step(Step::Change(Change::UpdateLog { number, attributes, config })));
         }
-        if entity_type.short != DUMMY {
-            return Err(not_implemented("UPDATE", &entity_type.long));
+        if entity_type.short == DUMMY {
+            return self.store_update(number, attributes).map(Plan::Step);
         }
-        self.store_update(number, attributes)
+        // Validate the updated entity as a whole, as if it were created.
+        let mut explicit = entity.section.as_ref().map(store::values).unwrap_or_default().1;
+        explicit.extend(attributes.clone());
+        let body: Vec<_> = explicit.clone().into_iter().collect();
+        let made = change::make(entity_type, entity.name.as_deref(), &body, &explicit, &self.flow)?;
+        let (section, _) = made.ok_or_else(|| not_implemented("UPDATE", &entity_type.long))?;
+        let mut entity = entity.clone();
+        entity.attributes.extend(attributes);
+        Ok(Plan::Edit(Edit { operation: Operation::Update, entity, section }))
     }
 
     fn store_update(&mut self, number: u64, attributes: BTreeMap<String, Datum>) -> Result<Step, Refusal> {
@@ -390,13 +418,18 @@ impl Agent {
         Ok(Step::Answer(self.show(&entity, Status::Ok)))
     }
 
-    fn delete(&mut self, number: u64) -> Result<Step, Refusal> {
+    fn delete(&mut self, number: u64) -> Result<Plan, Refusal> {
         let Some(entity) = self.store.get(number) else { return Err(refuse(Status::NotFound, "No such entity")) };
-        match change::deletion(self.schema.get(entity.kind), entity) {
-            Some(deleted) => Ok(Step::Change(Change::Delete { number, deleted })),
-            None => {
+        let entity_type = self.schema.get(entity.kind);
+        let is_served = entity_type.configured.is_some_and(|configured| configured.unserved.is_none());
+        match (change::deletion(entity_type, entity), entity.section.clone()) {
+            (Some(deleted), _) => Ok(Plan::Step(Step::Change(Change::Delete { number, deleted }))),
+            (None, Some(section)) if is_served => {
+                Ok(Plan::Edit(Edit { operation: Operation::Delete, entity: entity.clone(), section }))
+            }
+            (None, _) => {
                 self.store.remove(number);
-                Ok(Step::Answer(no_content()))
+                Ok(Plan::Step(Step::Answer(no_content())))
             }
         }
     }
@@ -456,7 +489,7 @@ impl Agent {
     }
 }
 
-fn no_content() -> Response {
+pub(super) fn no_content() -> Response {
     Response { status: Status::NoContent, ..Response::error(Status::NoContent, Status::NoContent.text()) }
 }
 

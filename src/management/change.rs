@@ -6,7 +6,9 @@ use super::message::{Request, Status};
 use super::query::{RowRead, Wanted};
 use super::schema::{Attribute, EntityType, Source, DUMMY};
 use super::store::Entity;
-use crate::config::{self, AddressConfig, AddressMatch, Created, FlowConfig, ListenerConfig, LogConfig, Raw};
+use crate::config::{
+    self, AddressConfig, AddressMatch, Configured, Created, FlowConfig, ListenerConfig, LogConfig, Raw,
+};
 use crate::routing::{AddressRow, Marks};
 use std::collections::BTreeMap;
 
@@ -102,7 +104,7 @@ pub fn make(
     body: &[(String, Datum)],
     attributes: &BTreeMap<String, Datum>,
     flow: &FlowConfig,
-) -> Result<Option<Made>, Refusal> {
+) -> Result<Option<(Configured, Option<Made>)>, Refusal> {
     if entity_type.short == DUMMY {
         return Ok(None);
     }
@@ -126,12 +128,14 @@ pub fn make(
         raws.push((key.clone(), raw));
     }
     raws.extend(name.map(|name| ("name".to_owned(), Raw::Text(name.to_owned()))));
-    match config::create(configured.name, raws, flow) {
-        Ok(Created::Listener(listener)) => Ok(Some(Made::Listener(Box::new(listener)))),
-        Ok(Created::Address(address)) => Ok(Some(Made::Address(Box::new(address)))),
-        Ok(Created::Log(_)) => Ok(None),
-        Err(text) => Err(refuse(Status::BadRequest, text)),
-    }
+    let (section, created) =
+        config::create_section(configured.name, raws, flow).map_err(|text| refuse(Status::BadRequest, text))?;
+    let made = match created {
+        Some(Created::Listener(listener)) => Some(Made::Listener(Box::new(listener))),
+        Some(Created::Address(address)) => Some(Made::Address(Box::new(address))),
+        Some(Created::Log(_)) | None => None,
+    };
+    Ok(Some((section, made)))
 }
 
 /// Whether nothing gives an attribute its value, not the router either.

@@ -16,6 +16,8 @@ pub struct Entity {
     pub identity: String,
     /// By the schema's names, in the schema's types.
     pub attributes: BTreeMap<String, Datum>,
+    /// The section that a configuration entity was made from.
+    pub(crate) section: Option<Configured>,
 }
 
 impl Entity {
@@ -99,7 +101,7 @@ impl Store {
         fill(entity_type.short, &mut attributes);
         self.next_number += 1;
         let number = self.next_number;
-        let mut entity = Entity { kind, number, name, identity: String::new(), attributes };
+        let mut entity = Entity { kind, number, name, identity: String::new(), attributes, section: None };
         entity.identity = self.identity(&entity, entity_type);
         if entity.name.is_none() && !entity_type.has_nulls() {
             entity.name = Some(entity.identity.clone());

@@ -7,11 +7,13 @@
 
 pub mod doorbell;
 pub mod lane;
+mod message;
 pub mod parcel;
 
 /// The shard that owns an address: see there.
 pub use crate::routing::owner;
 pub use lane::{Lanes, Post, Traffic};
+pub(crate) use message::Message;
 pub use parcel::{Note, Parcel};
 
 /// The atomics of the doorbell: a name of its own, so that a model checker can put its own in their place.

@@ -6,6 +6,7 @@
 //! Words: a connection's *home* is the shard that has its socket and engine; an address's *owner* is the shard that
 //! has its links. A note names a link as the home's engine does.
 
+use super::Message;
 use crate::ids::{ConnectionId, DeliveryId, LinkHandle, LinkId, Port, SessionNumber, WireDelivery};
 use crate::link::{Direction, ReceiverSettleMode, SenderSettleMode, Terminus};
 use crate::outcome::{Fault, State};
@@ -193,6 +194,8 @@ pub struct Accepted {
 #[derive(Debug, Default)]
 struct Contents {
     notes: Vec<Note>,
+    /// Each with the number of notes that precede it.
+    messages: Vec<(usize, Message)>,
     bytes: Vec<u8>,
     /// Empty ones on their way back.
     returned: Vec<Parcel>,
@@ -205,15 +208,24 @@ pub struct Parcel(Box<Contents>);
 impl Parcel {
     /// Notes in it.
     pub fn len(&self) -> usize {
-        self.0.notes.len()
+        self.0.notes.len() + self.0.messages.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.notes.is_empty() && self.0.returned.is_empty()
+        self.len() == 0 && self.0.returned.is_empty()
     }
 
     pub fn push(&mut self, note: Note) {
         self.0.notes.push(note);
+    }
+
+    pub(crate) fn push_message(&mut self, message: Message) {
+        self.0.messages.push((self.0.notes.len(), message));
+    }
+
+    /// Returns the messages, each with the number of notes that precede it, and the payload bytes.
+    pub(crate) fn drain_messages(&mut self) -> (impl Iterator<Item = (usize, Message)> + '_, &[u8]) {
+        (self.0.messages.drain(..), &self.0.bytes)
     }
 
     /// Bytes of payload in it.
@@ -255,6 +267,7 @@ impl Parcel {
     pub fn clear(&mut self, mut notes: Vec<Note>) {
         notes.clear();
         self.0.notes = notes;
+        self.0.messages.clear();
         self.0.bytes.clear();
         if self.0.bytes.capacity() > KEPT_BYTES_MAX {
             self.0.bytes = Vec::new();

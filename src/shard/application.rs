@@ -7,7 +7,7 @@ use crate::engine::Transmit;
 use crate::ids::{ConnectionId, ShardId};
 use crate::payload::Range;
 use crate::shard::mailbox::Order;
-use crate::shard::Listener;
+use crate::shard::{Command, Listener};
 use crate::telemetry::Counters;
 use crate::time::Time;
 use std::net::SocketAddr;
@@ -83,6 +83,11 @@ pub trait Application {
 
     /// An order that isn't the turn's own.
     fn order(&mut self, order: Order, now: Time);
+
+    /// Handles a command. Only the router's own application receives any.
+    #[doc(hidden)]
+    #[allow(private_interfaces)]
+    fn command(&mut self, _command: Command, _now: Time) {}
 
     /// End every connection in an orderly way; their ends show in `is_finished`.
     fn stop(&mut self, now: Time);

@@ -8,7 +8,7 @@
 use crate::dispatch;
 use crate::ids::{LinkId, ShardId};
 use crate::routing;
-use crate::shard::Listener;
+use crate::shard::{Command, Listener};
 use crate::telemetry::Counters;
 use crossbeam_queue::ArrayQueue;
 use std::io;
@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 
 const ORDERS_MAX: usize = 256;
+const NOTIFICATIONS_MAX: usize = 1024;
 const REPORTS_MAX: usize = 4096;
 /// Pages that control may ask a shard for before it has taken the answers: so many always have room.
 pub const PAGES_MAX: usize = 4;
@@ -100,9 +101,16 @@ pub enum Report {
     },
 }
 
+/// An entry in a shard's queue.
+pub(super) enum Inbound {
+    Order(Order),
+    Command(Command),
+}
+
 /// What all shards report.
 pub struct Reports {
     queue: ArrayQueue<Report>,
+    notifications: ArrayQueue<(ShardId, dispatch::Notification)>,
     /// Rung when reports or pages were put in.
     bell: OwnedFd,
     /// Whether the bell was rung and not yet heard.
@@ -111,7 +119,7 @@ pub struct Reports {
 
 /// One shard's queues, shared by both sides.
 pub struct Mailbox {
-    orders: ArrayQueue<Order>,
+    orders: ArrayQueue<Inbound>,
     /// Rung when orders were put in; the shard reads it in its ring.
     orders_bell: OwnedFd,
     pages: ArrayQueue<dispatch::Page>,
@@ -137,7 +145,12 @@ fn ring_bell(bell: &OwnedFd) {
 impl Reports {
     pub fn new() -> io::Result<Arc<Reports>> {
         let (queue, bell) = (ArrayQueue::new(REPORTS_MAX), eventfd()?);
-        Ok(Arc::new(Reports { queue, bell, rung: AtomicBool::new(false) }))
+        Ok(Arc::new(Reports {
+            queue,
+            notifications: ArrayQueue::new(NOTIFICATIONS_MAX),
+            bell,
+            rung: AtomicBool::new(false),
+        }))
     }
 
     /// Becomes readable (eight bytes, a counter) when there are reports or pages. Blocking: read it in a ring or a poll. Then
@@ -153,6 +166,10 @@ impl Reports {
 
     pub fn poll(&self) -> Option<Report> {
         self.queue.pop()
+    }
+
+    pub(crate) fn poll_notification(&self) -> Option<(ShardId, dispatch::Notification)> {
+        self.notifications.pop()
     }
 
     /// Rings the bell, unless that was done and not yet heard.
@@ -176,7 +193,22 @@ impl Mailbox {
 
     /// Control's side: gives the order back where the shard is that far behind.
     pub fn order(&self, order: Order) -> Result<(), Order> {
-        let result = self.orders.push(order);
+        match self.push(Inbound::Order(order)) {
+            Err(Inbound::Order(order)) => Err(order),
+            _ => Ok(()),
+        }
+    }
+
+    /// Queues a command, or returns it if the queue is full.
+    pub(crate) fn command(&self, command: Command) -> Result<(), Command> {
+        match self.push(Inbound::Command(command)) {
+            Err(Inbound::Command(command)) => Err(command),
+            _ => Ok(()),
+        }
+    }
+
+    fn push(&self, inbound: Inbound) -> Result<(), Inbound> {
+        let result = self.orders.push(inbound);
         ring_bell(&self.orders_bell);
         result
     }
@@ -196,7 +228,7 @@ impl Mailbox {
         self.orders_bell.as_fd()
     }
 
-    pub(super) fn poll_order(&self) -> Option<Order> {
+    pub(super) fn poll_order(&self) -> Option<Inbound> {
         self.orders.pop()
     }
 
@@ -210,6 +242,17 @@ impl Mailbox {
         let result = self.reports.queue.push(report);
         self.reports.ring();
         result
+    }
+
+    /// Queues a notification for the control thread, or returns it if the queue is full.
+    pub(super) fn notify(
+        &self,
+        shard: ShardId,
+        notification: dispatch::Notification,
+    ) -> Result<(), dispatch::Notification> {
+        let result = self.reports.notifications.push((shard, notification));
+        self.reports.ring();
+        result.map_err(|(_, notification)| notification)
     }
 
     /// The shard's side: the answer to an order for a page. There is room, where control keeps to [`PAGES_MAX`].

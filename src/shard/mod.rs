@@ -27,6 +27,7 @@ mod accept;
 mod alarm;
 mod application;
 mod buffers;
+mod command;
 mod ring;
 mod serve;
 mod spin;
@@ -38,6 +39,7 @@ mod turn;
 mod tests;
 
 pub use application::Application;
+pub(crate) use command::{Command, Endpoint, Setup};
 pub use mailbox::{Change, Mailbox, Order, Report, Reports, PAGES_MAX};
 pub use ring::RingError;
 pub use turn::{Place, Turn};
@@ -125,13 +127,23 @@ struct Starting {
 /// What a shard begins to serve with, once all have their rings.
 struct Meeting {
     doorbells: Arc<[OwnedFd]>,
-    listeners: Vec<Listener>,
+    listeners: Vec<(Listener, Endpoint)>,
 }
 
 /// Starts the shards: returns when all their rings are made, or with what was wrong and none running. They share the
 /// listeners.
 pub fn spawn(settings: ShardSettings, listeners: Vec<Listener>) -> Result<Vec<ShardHandle>, ShardError> {
-    let settings = Arc::new(settings);
+    let listeners = listeners.into_iter().map(|listener| (listener, Endpoint::default())).collect();
+    spawn_with(settings, Setup::default(), listeners)
+}
+
+/// As [`spawn`], with the crate's own start-up settings and each listener's endpoint.
+pub(crate) fn spawn_with(
+    settings: ShardSettings,
+    setup: Setup,
+    listeners: Vec<(Listener, Endpoint)>,
+) -> Result<Vec<ShardHandle>, ShardError> {
+    let (settings, setup) = (Arc::new(settings), Arc::new(setup));
     let reports = Reports::new().map_err(ShardError::Thread)?;
     let shards = settings.cores.len() as u16;
     let (lanes, origin) = (Lanes::new(shards), Instant::now());
@@ -139,7 +151,7 @@ pub fn spawn(settings: ShardSettings, listeners: Vec<Listener>) -> Result<Vec<Sh
     for shard in (0..shards).map(ShardId) {
         let mailbox = Mailbox::new(reports.clone()).map_err(ShardError::Thread)?;
         let place = turn::Place { shard, lanes: lanes.clone(), mailbox, origin };
-        starting.push(start(settings.clone(), place).map_err(ShardError::Thread)?);
+        starting.push(start(settings.clone(), setup.clone(), place).map_err(ShardError::Thread)?);
     }
     // Where one fails, dropping the others' ends of their channels ends them.
     let mut doorbells = Vec::new();
@@ -157,13 +169,13 @@ pub fn spawn(settings: ShardSettings, listeners: Vec<Listener>) -> Result<Vec<Sh
     Ok(starting.into_iter().map(begin).collect())
 }
 
-fn start(settings: Arc<ShardSettings>, place: turn::Place<serve::Serve>) -> io::Result<Starting> {
+fn start(settings: Arc<ShardSettings>, setup: Arc<Setup>, place: turn::Place<serve::Serve>) -> io::Result<Starting> {
     let (shard, mailbox) = (place.shard, place.mailbox.clone());
     let (give_doorbell, doorbell) = mpsc::channel();
     let (meet, meeting) = mpsc::channel();
     let thread = std::thread::Builder::new()
         .name(format!("shard-{}", shard.0))
-        .spawn(move || run(&settings, place, give_doorbell, meeting))?;
+        .spawn(move || run(&settings, &setup, place, give_doorbell, meeting))?;
     Ok(Starting { handle: ShardHandle { shard, mailbox, thread }, doorbell, meet })
 }
 
@@ -202,6 +214,7 @@ pub fn raise_descriptor_limit() -> io::Result<u64> {
 
 fn run(
     settings: &ShardSettings,
+    setup: &Setup,
     place: turn::Place<serve::Serve>,
     give_doorbell: mpsc::Sender<OwnedFd>,
     meeting: mpsc::Receiver<Meeting>,
@@ -216,7 +229,8 @@ fn run(
     let mut dispatch = Dispatch::new(settings.router.clone(), place.shard, shards, settings.trace, Time::ZERO);
     dispatch.set_moves(settings.moves);
     dispatch.serve_management(Time::ZERO);
-    let serve = serve::Serve::new(dispatch, place.mailbox.clone());
+    setup.initializers.iter().for_each(|initialize| initialize(&mut dispatch));
+    let serve = serve::Serve::new(dispatch, place.shard, place.mailbox.clone());
     let mut turn =
         turn::Turn::new(serve, memory, place, settings.stop_deadline, settings.busy_poll).map_err(ShardError::Ring)?;
     let result = match turn.doorbell() {
@@ -242,7 +256,8 @@ enum Ended {
 fn meet_and_run(turn: &mut turn::Turn<serve::Serve>, meeting: &mpsc::Receiver<Meeting>) -> Result<Ended, ShardError> {
     let Ok(Meeting { doorbells, listeners }) = meeting.recv() else { return Ok(Ended::Alone) };
     turn.meet(doorbells);
-    for listener in listeners {
+    for (listener, endpoint) in listeners {
+        turn.application.command(Command::SetEndpoint(listener.clone(), endpoint), Time::ZERO);
         turn.add_listener(listener);
     }
     turn.run()?;

@@ -2,7 +2,7 @@
 
 use super::application::Application;
 use super::mailbox::{Change, Mailbox, Order, Report};
-use super::Listener;
+use super::{Command, Endpoint, Listener};
 use crate::dispatch::{Dispatch, Moved};
 use crate::engine::Transmit;
 use crate::ids::{ConnectionId, ShardId};
@@ -10,14 +10,17 @@ use crate::mesh::Parcel;
 use crate::payload::Range;
 use crate::telemetry::Counters;
 use crate::time::Time;
-use std::collections::VecDeque;
-use std::net::SocketAddr;
-use std::sync::Arc;
+use std::collections::{BTreeMap, VecDeque};
+use std::net::{SocketAddr, TcpListener};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 pub struct Serve {
     dispatch: Dispatch,
+    shard: ShardId,
     mailbox: Arc<Mailbox>,
+    /// By listener number. An entry outlives its socket, so that a late accept cannot miss its security settings.
+    endpoints: BTreeMap<u32, (Weak<TcpListener>, Endpoint)>,
     reports_missed: u64,
     /// Answers to control that its full queue didn't take.
     answers: VecDeque<Report>,
@@ -29,8 +32,16 @@ pub struct Serve {
 const RETRY: Duration = Duration::from_millis(10);
 
 impl Serve {
-    pub fn new(dispatch: Dispatch, mailbox: Arc<Mailbox>) -> Serve {
-        Serve { dispatch, mailbox, reports_missed: 0, answers: VecDeque::new(), now: Time::ZERO }
+    pub fn new(dispatch: Dispatch, shard: ShardId, mailbox: Arc<Mailbox>) -> Serve {
+        Serve {
+            dispatch,
+            shard,
+            mailbox,
+            endpoints: BTreeMap::new(),
+            reports_missed: 0,
+            answers: VecDeque::new(),
+            now: Time::ZERO,
+        }
     }
 
     fn report(&mut self, report: Report) {
@@ -79,6 +90,7 @@ impl Serve {
             }
         }
         let mailbox = &self.mailbox;
+        self.dispatch.flush_notifications(|notification| mailbox.notify(self.shard, notification));
         self.dispatch.flush_edges(|address, edge| {
             mailbox.report(Report::ThresholdCrossed { address: address.into(), edge: *edge })
         });
@@ -96,6 +108,9 @@ impl Application for Serve {
     fn accepted(&mut self, id: ConnectionId, listener: &Listener, peer: Option<SocketAddr>, now: Time) {
         let connection = self.dispatch.accepted(id, &listener.engine, listener.link_capacity, now);
         self.dispatch.note_peer(id, &peer.map(|peer| peer.to_string()).unwrap_or_default(), listener.number);
+        if let Some((_, endpoint)) = self.endpoints.get(&listener.number) {
+            self.dispatch.set_profile(id, endpoint.profile.clone());
+        }
         self.report(Report::ConnectionAccepted { connection, listener: listener.number, peer });
     }
 
@@ -161,7 +176,9 @@ impl Application for Serve {
 
     fn next_timeout(&mut self) -> Option<Time> {
         let timeout = self.dispatch.next_timeout();
-        if !self.dispatch.has_edges() && !self.dispatch.is_pushed_back() && self.answers.is_empty() {
+        let is_behind =
+            self.dispatch.has_edges() || self.dispatch.is_pushed_back() || self.dispatch.has_notifications();
+        if !is_behind && self.answers.is_empty() {
             return timeout;
         }
         // Control was behind: look again soon, though nothing else happens.
@@ -204,6 +221,16 @@ impl Application for Serve {
             Order::Page { table, from } => self.mailbox.answer(self.dispatch.page(table, from, now)),
             Order::Publish { address, edge, timestamp } => self.dispatch.publish(&address, edge, timestamp),
             _ => {}
+        }
+    }
+
+    fn command(&mut self, command: Command, now: Time) {
+        match command {
+            Command::SetEndpoint(listener, endpoint) => {
+                self.endpoints.retain(|_, (socket, _)| socket.strong_count() > 0);
+                self.endpoints.insert(listener.number, (Arc::downgrade(&listener.socket), endpoint));
+            }
+            Command::Run(task) => task(&mut self.dispatch, now),
         }
     }
 

@@ -7,7 +7,7 @@ use super::accept::{self, Accepted, Accepting};
 use super::alarm::Alarm;
 use super::application::Application;
 use super::buffers::ReceiveBuffers;
-use super::mailbox::{Mailbox, Order, Report};
+use super::mailbox::{Inbound, Mailbox, Order, Report};
 use super::ring::{Completion, Operation, Ring, RingError, INDEX_MAX};
 use super::spin::{Look, Spent, Spin};
 use super::stream::{Message, Phase, SendOutcome, Stream, Travelling};
@@ -561,7 +561,14 @@ impl<A: Application> Turn<A> {
 
     fn complete_bell(&mut self) {
         self.bell_in_flight = false;
-        while let Some(order) = self.mailbox.poll_order() {
+        while let Some(inbound) = self.mailbox.poll_order() {
+            let order = match inbound {
+                Inbound::Order(order) => order,
+                Inbound::Command(command) => {
+                    self.application.command(command, self.now);
+                    continue;
+                }
+            };
             match order {
                 Order::AddListener(listener) if matches!(self.stop, Stop::No) => self.add_listener(listener),
                 // It would outlive the stop.

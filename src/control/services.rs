@@ -1,0 +1,60 @@
+//! The control thread's services, and the points in the router's life at which each is called.
+//!
+//! This file only delegates. Each service keeps its state and logic in a module of its own.
+
+use super::log::Log;
+use super::management::Management;
+use super::{ControlError, Overrides};
+use crate::config::Config;
+use crate::dispatch::Notification;
+use crate::ids::ShardId;
+use crate::link::Mode;
+use crate::management::{Edit, Response, Status};
+use crate::memory::Memory;
+use crate::shard::Setup;
+use std::rc::Rc;
+use std::sync::Arc;
+
+pub(super) struct Services {
+    pub router_id: String,
+    pub mode: Mode,
+    pub memory: Arc<Memory>,
+}
+
+impl Services {
+    /// Loads what the services need. Runs before any listener is bound and outside the async runtime.
+    pub(super) fn new(
+        config: &Config,
+        router_id: &str,
+        memory: &Arc<Memory>,
+        _log: &mut Log,
+    ) -> Result<Services, ControlError> {
+        let mode = config.singleton("router").text("mode").and_then(|mode| Mode::from_name(&mode)).unwrap_or_default();
+        Ok(Services { router_id: router_id.to_owned(), mode, memory: memory.clone() })
+    }
+
+    /// Returns what the shards need before they accept connections.
+    pub(super) fn shard_setup(&self, _config: &Config, _overrides: &Overrides) -> Setup {
+        Setup::default()
+    }
+}
+
+impl Management {
+    /// Spawns the services' tasks, once the shards run.
+    pub(super) fn start_services(self: &Rc<Self>) {}
+
+    /// Rereads the services' files, on SIGHUP.
+    pub(super) async fn reload_services(self: Rc<Self>) {}
+
+    pub(super) fn handle_notification(self: &Rc<Self>, _shard: ShardId, notification: Notification) {
+        match notification {
+            Notification::Reply { ticket, value } => self.shards.reply(ticket, value),
+        }
+    }
+
+    /// Applies a CREATE, UPDATE or DELETE that came in on connection `[Cn]`. On error nothing may have changed.
+    pub(super) async fn apply_edit(self: &Rc<Self>, edit: &Edit, _connection: u64) -> Result<(), Response> {
+        let entity = edit.section.entity;
+        Err(Response::error(Status::NotImplemented, format!("{entity} cannot be changed at run time")))
+    }
+}

@@ -1,0 +1,33 @@
+//! Events for the control thread that must not be lost.
+//!
+//! Unlike a [`super::Report`], a notification waits on its shard until the control thread takes it. Whoever raises one
+//! must therefore bound how many a peer can cause: by credit, by coalescing or by a rate limit.
+
+use super::Dispatch;
+use std::any::Any;
+
+pub(crate) enum Notification {
+    /// The result of a function that the control thread ran on this shard.
+    Reply { ticket: u64, value: Box<dyn Any + Send> },
+}
+
+impl Dispatch {
+    pub(crate) fn notify(&mut self, notification: Notification) {
+        self.notifications.push_back(notification);
+    }
+
+    /// Offers the waiting notifications in order, until `push` returns one.
+    #[inline]
+    pub(crate) fn flush_notifications(&mut self, mut push: impl FnMut(Notification) -> Result<(), Notification>) {
+        while let Some(notification) = self.notifications.pop_front() {
+            if let Err(notification) = push(notification) {
+                return self.notifications.push_front(notification);
+            }
+        }
+    }
+
+    #[inline]
+    pub(crate) fn has_notifications(&self) -> bool {
+        !self.notifications.is_empty()
+    }
+}

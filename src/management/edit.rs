@@ -1,0 +1,53 @@
+//! Run-time changes to configuration entities that one of the control thread's services applies.
+
+use super::agent::{no_content, Agent, Step};
+use super::datum::Datum;
+use super::message::{Response, Status};
+use super::store::Entity;
+use crate::config::schema::Operation;
+use crate::config::Configured;
+
+/// What a request needs from the control thread.
+pub(crate) enum Plan {
+    Step(Step),
+    Edit(Edit),
+}
+
+/// A validated change. Apply it, then pass it to [`Agent::commit`].
+pub(crate) struct Edit {
+    pub operation: Operation,
+    /// The entity as created or updated, or as it is before its deletion.
+    pub entity: Entity,
+    /// The same as a configuration section.
+    pub section: Configured,
+}
+
+impl Agent {
+    /// Records an applied change and returns the response to its request.
+    pub(crate) fn commit(&mut self, edit: Edit) -> Response {
+        let Edit { operation, mut entity, section } = edit;
+        self.store.remove(entity.number);
+        let response = match operation {
+            Operation::Delete => return no_content(),
+            Operation::Create => self.show(&entity, Status::Created),
+            Operation::Read | Operation::Update => self.show(&entity, Status::Ok),
+        };
+        entity.section = Some(section);
+        self.store.keep(entity);
+        response
+    }
+
+    /// Returns the stored entities of a configuration entity, such as `"autoLink"`, with their sections.
+    pub(crate) fn configured<'a>(&'a self, entity: &str) -> impl Iterator<Item = (&'a Entity, &'a Configured)> {
+        let kind = crate::config::schema::find(entity).and_then(|entity| self.schema().find(entity.type_name));
+        let entities = kind.into_iter().flat_map(|kind| self.store.of(kind));
+        entities.filter_map(|entity| Some((entity, entity.section.as_ref()?)))
+    }
+
+    /// Sets a status attribute of a stored entity. Does nothing if the entity has been deleted.
+    pub(crate) fn set_attribute(&mut self, number: u64, name: &str, value: Datum) {
+        if let Some(entity) = self.store.get_mut(number) {
+            entity.attributes.insert(name.to_owned(), value);
+        }
+    }
+}
