@@ -10,6 +10,7 @@ pub mod limits;
 pub mod link;
 pub mod log;
 pub mod memory;
+pub mod network;
 pub mod outcome;
 pub mod payload;
 pub mod run;
