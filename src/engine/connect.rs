@@ -6,7 +6,7 @@
 
 use super::connection::{Engine, Phase, Queued};
 use super::fault::{self, Violation};
-use super::link::{receiver_mode_to_wire, remote_attach, sender_mode_to_wire, terminus_of, Link, LinkState};
+use super::link::{remote_attach, size_limit, terminus_of, Link, LinkState};
 use super::session::{Pending, Session, Slot, OUTGOING_WINDOW};
 use super::*;
 use crate::ids::{LinkHandle, LinkId, SessionNumber};
@@ -125,6 +125,12 @@ impl Engine {
         if state.direction == Direction::Incoming {
             state.delivery_count = attach.initial_delivery_count.unwrap_or(0);
         }
+        if let Some(reply) = &mut state.asked {
+            **reply = AttachFields::from_wire(attach);
+            if state.direction == Direction::Outgoing {
+                state.max_message_size = size_limit(reply.max_message_size);
+            }
+        }
         let (direction, token) = (state.direction, state.token.unwrap_or(LinkId { index: 0, generation: 0 }));
         if state.flow_due {
             self.flows.push(link);
@@ -185,23 +191,13 @@ impl Engine {
     /// at once, a delivery when the peer gave credit. None: the session is over, it has no handle left, or the name is in
     /// use.
     pub fn attach_link(&mut self, session: SessionNumber, token: LinkId, offer: &LinkOffer<'_>) -> Option<LinkHandle> {
-        let key = (Arc::<str>::from(offer.name), offer.direction == Direction::Outgoing);
-        if self.phase != Phase::Open || self.names.contains_key(&key) {
-            return None;
-        }
-        let channel = session.0;
-        let session = self.session_mut(channel).filter(|session| !session.end_sent)?;
-        let local_handle = session.take_local_handle()?;
-        let name = key.0.clone();
-        let link = Link::new(offer.direction, channel, local_handle, name.clone(), &self.settings);
-        let link = self.links.insert(Link { token: Some(token), ..link });
-        self.count_link(key.0.len());
-        self.names.insert(key, link);
-        if let Some(session) = self.session_mut(channel) {
-            let direction = offer.direction;
-            session.pending.push_back(Pending { name, direction, link: Some(link), local_handle });
-        }
-        self.write_attach(channel, local_handle, offer);
+        let link = self.add_pending_link(session, token, offer.name, offer.direction).ok()?;
+        let fields = AttachFields {
+            sender_settle_mode: offer.sender_settle_mode,
+            receiver_settle_mode: offer.receiver_settle_mode,
+            ..AttachFields::new(&offer.source, &offer.target)
+        };
+        self.write_attach(link, &fields);
         Some(link)
     }
 
@@ -214,25 +210,33 @@ impl Engine {
 }
 
 impl Engine {
-    fn write_attach(&mut self, channel: u16, handle: u32, offer: &LinkOffer<'_>) {
-        let (mut source, mut target) = (Vec::new(), Vec::new());
-        offer.source.encode(&mut source);
-        offer.target.encode(&mut target);
-        let is_sender = offer.direction == Direction::Outgoing;
-        let max_message_size = self.settings.max_message_size;
-        let attach = wire::Attach {
-            name: offer.name,
-            handle,
-            role: if is_sender { wire::Role::Sender } else { wire::Role::Receiver },
-            snd_settle_mode: sender_mode_to_wire(offer.sender_settle_mode),
-            rcv_settle_mode: receiver_mode_to_wire(offer.receiver_settle_mode),
-            source: Some(&source),
-            target: Some(&target),
-            initial_delivery_count: is_sender.then_some(self.settings.initial_serial),
-            max_message_size: (!is_sender && max_message_size > 0).then_some(max_message_size),
-            ..wire::Attach::default()
-        };
-        self.write_frame(channel, &Performative::Attach(attach));
+    /// Registers a link of ours. The caller writes its attach.
+    pub(super) fn add_pending_link(
+        &mut self,
+        session: SessionNumber,
+        token: LinkId,
+        name: &str,
+        direction: Direction,
+    ) -> Result<LinkHandle, AttachError> {
+        let key = (Arc::<str>::from(name), direction == Direction::Outgoing);
+        if self.phase != Phase::Open {
+            return Err(AttachError::Ended);
+        }
+        if self.names.contains_key(&key) {
+            return Err(AttachError::NameInUse);
+        }
+        let channel = session.0;
+        let session = self.session_mut(channel).filter(|session| !session.end_sent).ok_or(AttachError::Ended)?;
+        let local_handle = session.take_local_handle().ok_or(AttachError::NoHandle)?;
+        let name = key.0.clone();
+        let link = Link::new(direction, channel, local_handle, name.clone(), &self.settings);
+        let link = self.links.insert(Link { token: Some(token), ..link });
+        self.count_link(key.0.len());
+        self.names.insert(key, link);
+        if let Some(session) = self.session_mut(channel) {
+            session.pending.push_back(Pending { name, direction, link: Some(link), local_handle });
+        }
+        Ok(link)
     }
 
     /// We detached a link before the peer attached it: its attach and detach are still to come.

@@ -71,8 +71,8 @@ pub(super) struct Link<S = Box<Sending>> {
     pub partial: Option<Box<Partial>>,
     /// Outgoing: the delivery that is not completely in the output.
     pub sending: Option<S>,
-    /// What the peer's attach said, for the answer; gone with it.
-    pub asked: Option<Box<Asked>>,
+    /// What the peer's attach said, for the answer; gone with it. After `open_link`: the peer's reply.
+    pub asked: Option<Box<AttachFields>>,
 }
 
 /// A delivery that arrives in several frames.
@@ -85,13 +85,8 @@ pub(super) struct Partial {
     pub bytes: u64,
 }
 
-pub(super) struct Asked {
-    source: Option<Box<[u8]>>,
-    target: Option<Box<[u8]>>,
-}
-
 /// A max-message-size, where absent and 0 mean that there is none (section 2.7.3).
-fn size_limit(bytes: u64) -> u64 {
+pub(super) fn size_limit(bytes: u64) -> u64 {
     if bytes == 0 {
         u64::MAX
     } else {
@@ -223,10 +218,7 @@ impl Engine {
                 Direction::Incoming => size_limit(self.settings.max_message_size),
                 Direction::Outgoing => size_limit(attach.max_message_size.unwrap_or(0)),
             },
-            asked: Some(Box::new(Asked {
-                source: attach.source.map(Into::into),
-                target: attach.target.map(Into::into),
-            })),
+            asked: Some(Box::new(AttachFields::from_wire(attach))),
             ..Link::new(direction, channel, local_handle, name, &self.settings)
         });
         self.count_link(key.0.len());
@@ -291,43 +283,21 @@ impl Engine {
     /// Accepts an attach. `token` is handed back by `link_token` and `LinkEnded`.
     pub fn accept_link(&mut self, link: LinkHandle, token: LinkId, answer: LinkAnswer<'_>) {
         let Some(state) = self.links.get_mut(link).filter(|link| link.state == LinkState::Announced) else { return };
-        state.state = LinkState::Attached;
-        state.token = Some(token);
-        if state.direction == Direction::Incoming {
-            let own = size_limit(answer.max_message_size.unwrap_or(0));
-            state.max_message_size = own.min(state.max_message_size);
-        }
-        let asked = state.asked.take();
-        let (mut source, mut target) = asked.map_or((None, None), |asked| (asked.source, asked.target));
-        if let Some(address) = answer.dynamic_address {
-            match state.direction {
-                Direction::Incoming => target = target.map(|raw| named_target(raw, address)),
-                Direction::Outgoing => source = source.map(|raw| named_source(raw, address)),
-            }
-        }
-        let incoming = state.direction == Direction::Incoming;
-        let (channel, flow_due, flow_seen) = (state.channel, state.flow_due, state.flow_seen);
-        let name = state.name.clone();
-        let attach = wire::Attach {
-            name: &name,
-            handle: state.local_handle,
-            role: state.role(),
-            snd_settle_mode: sender_mode_to_wire(answer.sender_settle_mode),
-            rcv_settle_mode: receiver_mode_to_wire(answer.receiver_settle_mode),
-            source: source.as_deref(),
-            target: target.as_deref(),
-            initial_delivery_count: (!incoming).then_some(state.delivery_count),
-            max_message_size: (incoming && state.max_message_size < u64::MAX).then_some(state.max_message_size),
-            ..wire::Attach::default()
+        let asked = state.asked.take().unwrap_or_default();
+        let mut fields = AttachFields {
+            sender_settle_mode: answer.sender_settle_mode,
+            receiver_settle_mode: answer.receiver_settle_mode,
+            source: asked.source,
+            target: asked.target,
+            max_message_size: answer.max_message_size.unwrap_or(0),
+            ..AttachFields::default()
         };
-        self.write_frame(channel, &Performative::Attach(attach));
-        if flow_due {
-            self.flows.push(link);
+        match (answer.dynamic_address, state.direction) {
+            (None, _) => {}
+            (address, Direction::Incoming) => fields.set_target_address(address),
+            (address, Direction::Outgoing) => fields.set_source_address(address),
         }
-        if flow_seen {
-            // Credit that came before our answer (section 2.6.7 lets the receiver pipeline it).
-            self.due.queue.push_back(Queued::Credit(link));
-        }
+        self.answer_link(link, token, &fields);
     }
 
     /// Refuses an attach: an attach with a null terminus at our end, then detach(closed, error) (section 2.6.3). No
@@ -555,15 +525,8 @@ pub(super) fn remote_attach(
         name: attach.name.to_owned(),
         session: SessionNumber(channel),
         direction: Some(direction),
-        sender_settle_mode: match attach.snd_settle_mode {
-            wire::SenderSettleMode::Unsettled => SenderSettleMode::Unsettled,
-            wire::SenderSettleMode::Settled => SenderSettleMode::Settled,
-            wire::SenderSettleMode::Mixed => SenderSettleMode::Mixed,
-        },
-        receiver_settle_mode: match attach.rcv_settle_mode {
-            wire::ReceiverSettleMode::First => ReceiverSettleMode::First,
-            wire::ReceiverSettleMode::Second => ReceiverSettleMode::Second,
-        },
+        sender_settle_mode: sender_mode_from_wire(attach.snd_settle_mode),
+        receiver_settle_mode: receiver_mode_from_wire(attach.rcv_settle_mode),
         terminus,
         source_encoded: attach.source.map(Into::into),
         target_encoded: attach.target.map(Into::into),
@@ -586,17 +549,17 @@ pub(super) fn receiver_mode_to_wire(mode: ReceiverSettleMode) -> wire::ReceiverS
     }
 }
 
-/// A dynamic source as the peer asked for it, with the address that its node got.
-fn named_source(raw: Box<[u8]>, address: &str) -> Box<[u8]> {
-    let Ok(source) = Source::decode(&raw) else { return raw };
-    let mut out = Vec::with_capacity(raw.len() + address.len() + 8);
-    Source { address: Some(address), ..source }.encode(&mut out);
-    out.into()
+pub(super) fn sender_mode_from_wire(mode: wire::SenderSettleMode) -> SenderSettleMode {
+    match mode {
+        wire::SenderSettleMode::Unsettled => SenderSettleMode::Unsettled,
+        wire::SenderSettleMode::Settled => SenderSettleMode::Settled,
+        wire::SenderSettleMode::Mixed => SenderSettleMode::Mixed,
+    }
 }
 
-fn named_target(raw: Box<[u8]>, address: &str) -> Box<[u8]> {
-    let Ok(AnyTarget::Target(target)) = AnyTarget::decode(&raw) else { return raw };
-    let mut out = Vec::with_capacity(raw.len() + address.len() + 8);
-    crate::wire::terminus::Target { address: Some(address), ..target }.encode(&mut out);
-    out.into()
+pub(super) fn receiver_mode_from_wire(mode: wire::ReceiverSettleMode) -> ReceiverSettleMode {
+    match mode {
+        wire::ReceiverSettleMode::First => ReceiverSettleMode::First,
+        wire::ReceiverSettleMode::Second => ReceiverSettleMode::Second,
+    }
 }

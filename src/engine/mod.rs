@@ -20,6 +20,7 @@
 pub mod event;
 pub use event::*;
 
+mod attach;
 mod connect;
 mod connection;
 mod disposition;
@@ -43,6 +44,7 @@ mod trace;
 mod transmit;
 mod unsettled;
 mod window;
+pub(crate) use attach::{AttachError, AttachFields};
 pub use connection::Engine;
 pub use moving::Suspended;
 pub use run::{Arrivals, Run};

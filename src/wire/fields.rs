@@ -284,8 +284,13 @@ impl<'a> Symbols<'a> {
         Symbols(Source::Names(names))
     }
 
+    /// One name, encoded as a bare symbol. qdrouterd does not recognise a terminus capability inside an array.
+    pub(crate) const fn one(name: &'a str) -> Symbols<'a> {
+        Symbols(Source::One(name))
+    }
+
     /// Of a whole value that was checked; None where it is something else.
-    fn parse(raw: &'a [u8]) -> Option<Symbols<'a>> {
+    pub(crate) fn parse(raw: &'a [u8]) -> Option<Symbols<'a>> {
         match Reader::new(raw).value().ok()? {
             Value::Symbol(symbol) => Some(Symbols(Source::One(symbol))),
             Value::Array(array)
@@ -324,7 +329,10 @@ impl<'a> Symbols<'a> {
     }
 
     pub fn encode(&self, out: &mut Vec<u8>) {
-        encode::symbols(out, self.iter());
+        match self.0 {
+            Source::One(name) => encode::symbol(out, name),
+            _ => encode::symbols(out, self.iter()),
+        }
     }
 }
 
