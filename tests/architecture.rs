@@ -178,7 +178,7 @@ fn report(findings: Vec<String>) {
 #[test]
 fn the_table_has_every_room_and_no_other() {
     let library = code(&std::fs::read_to_string(root().join("src/lib.rs")).unwrap());
-    let modules: BTreeSet<String> = library.split("pub mod ").skip(1).map(identifier).collect();
+    let modules: BTreeSet<String> = library.split("mod ").skip(1).map(identifier).collect();
     assert_eq!(table().into_keys().collect::<BTreeSet<_>>(), modules);
 }
 

@@ -1,7 +1,7 @@
 //! Cases of connections: idle time-outs, frame sizes, the order of opening, channels, foreign protocols, and the
 //! orderly stop. Numbers are those of the public reports that the cases come from.
 
-mod support;
+use crate::support;
 
 use std::io::Write;
 use std::time::{Duration, Instant};

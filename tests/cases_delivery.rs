@@ -1,6 +1,6 @@
 //! Cases of deliveries: tags, continuation frames, narrow peers, bodies of every form, outcomes with their fields.
 
-mod support;
+use crate::support;
 
 use std::time::Duration;
 use support::amqp::*;

@@ -1,6 +1,6 @@
 //! Cases of flow: credit that is never overdrawn, addresses without consumers, drain.
 
-mod support;
+use crate::support;
 
 use std::time::Duration;
 use support::amqp::*;

@@ -1,6 +1,6 @@
 //! Cases of links: refusals, anonymous senders, absent termini, forms of an address, dynamic nodes, churn.
 
-mod support;
+use crate::support;
 
 use std::io::{ErrorKind, Write};
 use std::time::{Duration, Instant};

@@ -1,6 +1,6 @@
 //! Cases of sessions: what ends with a session and what doesn't, errors at their scope, serial numbers.
 
-mod support;
+use crate::support;
 
 use std::time::Duration;
 use support::amqp::*;

@@ -2,7 +2,7 @@
 //!
 //! For seconds in every run; `RINGWAY_KILLS` (how many clients are killed) and `RINGWAY_SOAK_SECONDS` for longer.
 
-mod support;
+use crate::support;
 
 use std::collections::HashMap;
 use std::process::Command;

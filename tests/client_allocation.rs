@@ -1,35 +1,13 @@
-//! A client in a steady flow allocates nothing for a message, sent or received. A program of its own for its allocator.
+//! A client in a steady flow allocates nothing for a message, sent or received.
 
+use crate::counting::ALLOCATIONS;
 use ringway::client::Client;
 use ringway::engine::{Direction, Engine, Event, LinkAnswer, Settings, Transmit};
 use ringway::ids::{DeliveryId, LinkHandle, LinkId};
 use ringway::outcome::State;
 use ringway::payload::{Packer, Payload, Pool, Range};
 use ringway::time::Time;
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
 use std::sync::Arc;
-
-thread_local! {
-    static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
-}
-
-struct Counting;
-
-// SAFETY: passes everything on to the system's allocator; counting allocates nothing.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let _ = ALLOCATIONS.try_with(|count| count.set(count.get() + 1));
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        unsafe { System.dealloc(block, layout) }
-    }
-}
-
-#[global_allocator]
-static ALLOCATOR: Counting = Counting;
 
 const TOKEN: LinkId = LinkId { index: 0, generation: 0 };
 const DELIVERY: DeliveryId = DeliveryId { index: 0, generation: 0 };

@@ -1,7 +1,7 @@
 //! Credit and balance with real clients: a slow consumer sets its senders' pace, faster consumers get more, a flood of
 //! settled messages arrives whole.
 
-mod support;
+use crate::support;
 
 use serde_json::Value;
 use std::path::Path;

@@ -1,6 +1,6 @@
 //! Distribution to three receivers: multicast, closest, balanced, and what a sender hears.
 
-mod support;
+use crate::support;
 
 use std::time::Duration;
 use support::amqp::*;

@@ -1,6 +1,6 @@
 //! Threshold events reach a receiver: a real client's backlog, come and gone.
 
-mod support;
+use crate::support;
 
 use std::path::Path;
 use std::process::Command;

@@ -2,7 +2,7 @@
 //!
 //! The listener's frames are small, so that messages go over many frames in both directions.
 
-mod support;
+use crate::support;
 
 use std::path::Path;
 use std::process::Command;

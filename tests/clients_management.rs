@@ -1,6 +1,6 @@
 //! Management asked by a real client: its addresses, requests good and bad, changes at run time, many rows.
 
-mod support;
+use crate::support;
 
 use std::path::Path;
 use std::process::Command;

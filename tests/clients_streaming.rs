@@ -1,6 +1,6 @@
 //! Messages larger than anything the router may hold: they stream, and its memory stays where it was.
 
-mod support;
+use crate::support;
 
 use std::io::Read;
 use std::time::{Duration, Instant};

@@ -1,49 +1,19 @@
 //! What a peer's sessions and links cost is in the account while it is there, and goes when they do.
 //!
-//! A process of its own: the allocator counts the bytes that each test's thread holds.
+//! The allocator counts the bytes that each test's thread holds.
 
-mod support;
+use crate::support;
 
+use crate::counting::HELD;
 use ringway::engine::{Engine, Event, Settings};
 use ringway::ids::{SessionNumber, WireDelivery};
 use ringway::limits::SESSION_BYTES;
 use ringway::memory::Memory;
 use ringway::payload::Payload;
 use ringway::wire::performative::{Begin, Flow, Performative};
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
 use std::sync::Arc;
 use support::client::Client;
 use support::pair::Pair;
-
-thread_local! {
-    static HELD: Cell<isize> = const { Cell::new(0) };
-}
-
-struct Counting;
-
-fn count(bytes: isize) {
-    let _ = HELD.try_with(|held| held.set(held.get() + bytes));
-}
-
-// SAFETY: the system's allocator does it; counting allocates nothing.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        count(layout.size() as isize);
-        System.alloc(layout)
-    }
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        count(-(layout.size() as isize));
-        System.dealloc(pointer, layout)
-    }
-    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        count(size as isize - layout.size() as isize);
-        System.realloc(pointer, layout, size)
-    }
-}
-
-#[global_allocator]
-static ALLOCATOR: Counting = Counting;
 
 /// What a connection may hold beside what is counted: buffers of its own, and the test's pool.
 const UNCOUNTED_BYTES: usize = 512 * 1024;

@@ -4,7 +4,7 @@
 //! For seconds in every run; `RINGWAY_HOSTILE_SECONDS` for longer, `RINGWAY_HOSTILE_ONLY` for those with a word in their
 //! name.
 
-mod support;
+use crate::support;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

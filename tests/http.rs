@@ -1,7 +1,7 @@
 //! HTTP beside AMQP: health, metrics that say what happened, files of a directory and of no other, and clients that mean
 //! harm.
 
-mod support;
+use crate::support;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

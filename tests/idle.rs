@@ -1,6 +1,6 @@
 //! Ten thousand connections that do nothing: what each costs, and that the next one works at once. What an idle router's memory consists of.
 
-mod support;
+use crate::support;
 
 use ringway::shard::raise_descriptor_limit;
 use ringway::wire::performative::Role;

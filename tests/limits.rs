@@ -1,6 +1,6 @@
 //! What a peer may grow has a bound, and reaching it is an error at its scope or a pause, never more.
 
-mod support;
+use crate::support;
 
 use std::time::{Duration, Instant};
 use support::amqp::*;

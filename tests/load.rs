@@ -1,6 +1,6 @@
 //! `ringway load` against a running router: every message is accounted for, and figures are those of the load asked for.
 
-mod support;
+use crate::support;
 
 use serde_json::Value;
 use std::process::{Command, Output};

@@ -3,7 +3,7 @@
 //! Bounds are of the router's own CPU time, which a busy machine leaves alone. With `RINGWAY_MEASURE=1` there are ten thousand
 //! addresses, and the time by the clock has its bound, too.
 
-mod support;
+use crate::support;
 
 use serde_json::{json, Value};
 use std::io::Write;

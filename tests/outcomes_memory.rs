@@ -1,8 +1,9 @@
 //! What one disposition says of thousands of deliveries is in memory once, and little of it is kept; a stream that waits takes little
-//! more than its bytes. A program of its own for its allocator.
+//! more than its bytes.
 
-mod support;
+use crate::support;
 
+use crate::counting::LIVE;
 use ringway::dispatch::Dispatch;
 use ringway::engine::Settings;
 use ringway::ids::{ConnectionId, ShardId};
@@ -10,43 +11,10 @@ use ringway::payload::Range;
 use ringway::routing::{AddressAttributes, AddressMatch, AddressRule, AddressRules, RouterSettings, Treatment};
 use ringway::time::Time;
 use ringway::wire::performative::{Disposition, Flow, Role, Transfer};
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 use support::client::{first, wide_open, Client};
 use support::mesh::{owned_by, Mesh};
-
-thread_local! {
-    /// Bytes that live, and the most of them.
-    static LIVE: Cell<(usize, usize)> = const { Cell::new((0, 0)) };
-}
-
-struct Counting;
-
-fn count(more: usize, fewer: usize) {
-    let _ = LIVE.try_with(|live| {
-        let (now, most) = live.get();
-        let now = (now + more).saturating_sub(fewer);
-        live.set((now, most.max(now)));
-    });
-}
-
-// SAFETY: passes everything on to the system's allocator; counting allocates nothing.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        count(layout.size(), 0);
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        count(0, layout.size());
-        unsafe { System.dealloc(block, layout) }
-    }
-}
-
-#[global_allocator]
-static ALLOCATOR: Counting = Counting;
 
 const COUNT: u32 = 4_000;
 /// Of an error's description.

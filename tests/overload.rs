@@ -1,6 +1,6 @@
 //! More is offered than fits: the memory limit holds, nobody is disconnected, and all is delivered once the receivers read.
 
-mod support;
+use crate::support;
 
 use std::time::{Duration, Instant};
 use support::crowd::{Crowd, Role};

@@ -1,6 +1,6 @@
 //! Several shards in the running router: where they run, what crosses between them, that it starts and stops as one.
 
-mod support;
+use crate::support;
 
 use ringway::wire::performative::Role;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,6 @@
 //! `ringway stat`, `manage` and `top` against a running router: what they show is what happened, and how they end.
 
-mod support;
+use crate::support;
 
 use serde_json::{json, Value};
 use std::collections::BTreeMap;

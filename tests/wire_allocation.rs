@@ -1,6 +1,6 @@
-//! Decoding allocates nothing, whatever the bytes are. A program of its own for its allocator.
+//! Decoding allocates nothing, whatever the bytes are.
 
-use std::alloc::{GlobalAlloc, Layout, System};
+use crate::counting::ALLOCATIONS;
 use std::cell::Cell;
 
 use proptest::prelude::*;
@@ -8,27 +8,6 @@ use proptest::prelude::*;
 #[allow(dead_code)]
 #[path = "../fuzz/checks/wire.rs"]
 mod checks;
-
-thread_local! {
-    static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
-}
-
-struct Counting;
-
-// SAFETY: passes everything on to the system's allocator.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ALLOCATIONS.with(|count| count.set(count.get() + 1));
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        unsafe { System.dealloc(block, layout) }
-    }
-}
-
-#[global_allocator]
-static ALLOCATOR: Counting = Counting;
 
 fn allocations_of(work: impl FnOnce()) -> u64 {
     let before = ALLOCATIONS.with(Cell::get);

@@ -98,11 +98,18 @@ fn rhea() -> &'static Path {
     DIRECTORY.get_or_init(|| {
         let directory = built().join("rhea");
         std::fs::create_dir_all(&directory).expect("a directory for rhea");
+        // Other test processes install and run the same files.
+        let lock = std::fs::File::open(&directory).expect("rhea's directory");
+        // SAFETY: the descriptor is open. Closing it releases the lock.
+        unsafe { libc::flock(std::os::fd::AsRawFd::as_raw_fd(&lock), libc::LOCK_EX) };
         let package = directory.join("package.json");
         let is_installed =
             directory.join("node_modules/rhea").is_dir() && is_newer(&package, &sources().join("rhea/package.json"));
         for file in ["client.js", "package.json", ".npmrc"] {
-            std::fs::copy(sources().join("rhea").join(file), directory.join(file)).expect("rhea's client is there");
+            let (source, copy) = (sources().join("rhea").join(file), directory.join(file));
+            if !is_newer(&copy, &source) {
+                std::fs::copy(source, copy).expect("rhea's client is there");
+            }
         }
         if !is_installed {
             let mut command = Command::new("npm");

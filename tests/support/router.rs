@@ -45,9 +45,21 @@ pub fn free_port() -> u16 {
     loop {
         let number = start.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed));
         let port = 20_000 + (number % 12_000) as u16;
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+        if reserve(port) && TcpListener::bind(("127.0.0.1", port)).is_ok() {
             return port;
         }
+    }
+}
+
+/// Keeps other test processes from choosing `port` until this one exits, by holding an abstract socket name.
+fn reserve(port: u16) -> bool {
+    use std::os::linux::net::SocketAddrExt;
+    use std::os::unix::net::{SocketAddr, UnixDatagram};
+    let name = SocketAddr::from_abstract_name(format!("ringway-test-port-{port}")).expect("a short name");
+    match UnixDatagram::bind_addr(&name).map(std::mem::forget) {
+        Ok(()) => true,
+        Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => false,
+        Err(error) => panic!("cannot reserve port {port}: {error}"),
     }
 }
 

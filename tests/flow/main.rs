@@ -1,0 +1,4 @@
+//! Flow control: credit, backlogs, session windows and settlement.
+
+#[path = "../support/mod.rs"]
+mod support;

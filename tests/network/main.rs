@@ -1,0 +1,4 @@
+//! Networks of interior and edge routers.
+
+#[path = "../support/mod.rs"]
+mod support;

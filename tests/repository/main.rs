@@ -1,0 +1,6 @@
+//! Checks of the source tree and the documentation.
+
+#[path = "../architecture.rs"]
+mod architecture;
+#[path = "../cases.rs"]
+mod cases;

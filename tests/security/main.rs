@@ -1,0 +1,4 @@
+//! TLS, WebSocket, authentication and policy.
+
+#[path = "../support/mod.rs"]
+mod support;
