@@ -1,5 +1,9 @@
 //! Time as an argument: pure rooms are told what time it is, they never look.
 
+mod rate_limit;
+
+pub(crate) use rate_limit::RateLimit;
+
 use std::ops::{Add, Sub};
 use std::time::Duration;
 

@@ -25,6 +25,7 @@ mod listen;
 pub mod log;
 mod management;
 mod memory;
+mod password;
 mod report;
 mod services;
 mod settings;

@@ -2,6 +2,7 @@
 
 use super::{find, Dispatch, Profile};
 use crate::ids::ConnectionId;
+use crate::security::TlsInfo;
 use crate::time::Time;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,9 +27,20 @@ pub struct Facts {
     /// Management closed it.
     pub is_closing: bool,
     pub(crate) profile: Arc<Profile>,
+    /// Set before the first decrypted byte arrives.
+    pub(crate) tls: Option<Arc<TlsInfo>>,
 }
 
 impl Facts {
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// Returns the identity in the peer's verified certificate.
+    pub(crate) fn certificate_user(&self) -> Option<&str> {
+        self.tls.as_ref()?.user.as_deref()
+    }
+
     /// Bytes of its texts.
     pub fn texts_len(&self) -> usize {
         let texts = [Some(&self.host), Some(&self.container), self.mechanism.as_ref(), self.user.as_ref()];

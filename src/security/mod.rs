@@ -8,7 +8,9 @@
 //! Invariant: an exchange always ends: each step is a challenge or an outcome, and a mechanism has a bounded number of
 //! challenges. A mechanism that wasn't offered is a failed outcome (AMQP 1.0, section 5.3.3.2), never silence.
 
+mod channel;
 mod login;
+pub(crate) use channel::TlsInfo;
 pub use login::{Login, LoginError, LoginStep};
 
 /// What to answer.
