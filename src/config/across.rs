@@ -14,13 +14,15 @@ const OWN_PROPERTIES: [&str; 7] =
     ["product", "version", "failover-server-list", "network-host", "port", "scheme", "hostname"];
 const OWN_PROPERTY_PREFIXES: [&str; 2] = ["qd.", "x-opt-qd."];
 
-pub(super) fn check(sections: &[Checked], report: &mut Report) {
+/// `default_mode` applies if no section states the router's mode.
+pub(super) fn check(sections: &[Checked], default_mode: &str, report: &mut Report) {
     single(sections, report);
     names_apart(sections, report);
     let mode = sections.iter().find(|section| section.entity.name == "router").and_then(|s| s.stated_choice("mode"));
     for section in sections {
         if matches!(section.entity.name, "listener" | "connector") {
-            role(section, mode.unwrap_or("standalone"), report);
+            role(section, mode.unwrap_or(default_mode), report);
+            failover_urls(section, report);
         }
         port(section, report);
         if section.is_broken {
@@ -78,6 +80,13 @@ fn role(section: &Checked, mode: &str, report: &mut Report) {
         _ => return,
     };
     section.error("role", text, report);
+}
+
+fn failover_urls(section: &Checked, report: &mut Report) {
+    let Some(Value::List(urls)) = section.stated("failoverUrls") else { return };
+    for error in urls.iter().filter_map(|url| super::FailoverUrl::parse(url).err()) {
+        section.error("failoverUrls", format!("failoverUrls: {error}"), report);
+    }
 }
 
 fn port(section: &Checked, report: &mut Report) {

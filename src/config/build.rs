@@ -15,7 +15,7 @@ const ROUTER_ID_LENGTH_MAX: usize = 127;
 
 pub(super) fn build(sections: &[Section], report: &mut Report) -> Config {
     let checked: Vec<Checked> = sections.iter().filter_map(|section| check::check(section, report)).collect();
-    across::check(&checked, report);
+    across::check(&checked, "standalone", report);
     let of = |name: &'static str| checked.iter().filter(move |section| section.entity.name == name);
 
     let router = router(of("router").next(), report);

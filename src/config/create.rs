@@ -24,7 +24,7 @@ pub fn create(
     attributes: impl IntoIterator<Item = (String, Raw)>,
     router: &FlowConfig,
 ) -> Result<Created, String> {
-    let (_, created) = create_section(entity, attributes, router)?;
+    let (_, created) = create_in_mode(entity, attributes, router, "standalone")?;
     created.ok_or_else(|| format!("{entity}: can't be created"))
 }
 
@@ -34,11 +34,21 @@ pub(crate) fn create_section(
     attributes: impl IntoIterator<Item = (String, Raw)>,
     router: &FlowConfig,
 ) -> Result<(Configured, Option<Created>), String> {
+    // Interior mode allows every role. The caller knows the real mode and checks the role against it.
+    create_in_mode(entity, attributes, router, "interior")
+}
+
+fn create_in_mode(
+    entity: &str,
+    attributes: impl IntoIterator<Item = (String, Raw)>,
+    router: &FlowConfig,
+    mode: &str,
+) -> Result<(Configured, Option<Created>), String> {
     let attributes = attributes.into_iter().map(|(name, value)| Attribute { name, line: 0, value }).collect();
     let section = Section { name: entity.to_string(), line: 0, attributes };
     let mut report = Report::new("", Unsupported::Allowed);
     let created = check::check(&section, &mut report).map(|checked| {
-        across::check(std::slice::from_ref(&checked), &mut report);
+        across::check(std::slice::from_ref(&checked), mode, &mut report);
         let created = match checked.entity.name {
             "listener" => build::listener(&checked, &mut report).map(Created::Listener),
             "address" => build::address(&checked, router, &mut report).map(Created::Address),
@@ -90,7 +100,7 @@ mod tests {
                 &[("port", "77777"), ("role", "edge")],
                 "role='standalone' not allowed to connect to or accept",
             ),
-            ("connector", &[("name", "c")], "connector 'c': not served by this version"),
+            ("connector", &[("name", "c")], "connector: can't be created"),
             ("address", &[], "either a 'prefix' or a 'pattern' attribute must be provided"),
             ("router", &[], "router: can't be created"),
             ("nothing", &[], "unknown section 'nothing'"),

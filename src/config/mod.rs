@@ -17,6 +17,7 @@ mod build;
 mod check;
 mod conf;
 mod create;
+mod failover;
 mod json;
 mod lookup;
 mod map;
@@ -28,6 +29,7 @@ mod value;
 
 pub(crate) use create::create_section;
 pub use create::{create, Created};
+pub(crate) use failover::FailoverUrl;
 pub use problem::{ConfigError, Problem, Unsupported};
 pub use section::Raw;
 pub use types::*;

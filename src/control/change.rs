@@ -110,7 +110,11 @@ impl Management {
         }
         let engine = {
             let listeners = self.listeners.borrow();
-            Arc::new(settings::engine(listener, &listeners.router_id, &listeners.memory))
+            Arc::new(endpoint.profile.engine_settings(settings::engine(
+                listener,
+                &listeners.router_id,
+                &listeners.memory,
+            )))
         };
         let mut numbers = Vec::new();
         for socket in sockets {
@@ -197,7 +201,11 @@ impl Management {
                 _ => read.not_found(),
             };
         }
+        let is_router = snapshot.connections.first().is_some_and(|row| row.facts.profile.is_router());
         let done = match what {
+            RowUpdate::Connection { close: true, .. } if is_router => {
+                return failure(Status::Forbidden, "You are not allowed to perform this operation.");
+            }
             RowUpdate::Connection { close, trace } => self.change_connection(&mut snapshot, close, trace).await,
             RowUpdate::Link { detach } => match snapshot.links.first() {
                 Some(row) if detach => self.detach(row.number, row.routing.id).await,

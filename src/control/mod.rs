@@ -17,6 +17,7 @@
 //! `management` (answering requests), `http`.
 
 mod change;
+mod connectors;
 mod cores;
 mod endpoints;
 mod http;
@@ -26,6 +27,7 @@ pub mod log;
 mod management;
 mod memory;
 mod password;
+mod refusals;
 mod report;
 mod services;
 mod settings;
@@ -42,6 +44,7 @@ use self::report::Reporter;
 use self::services::Services;
 use self::shards::Shards;
 use crate::config::Config;
+use crate::link::Mode;
 use crate::log::{Level, Module};
 use crate::routing::EdgeOutbox;
 use crate::shard::{self, Mailbox, Order, Report, Reports, ShardError, ShardHandle, ShardSettings};
@@ -134,6 +137,7 @@ pub(crate) fn run_with(
     let memory = Arc::new(memory::account(&config.router));
     announce(config, &router_id, &mut log);
     let services = Services::new(config, &router_id, &memory, &mut log)?;
+    services.check_connectors(config)?;
     let Sockets { listeners, endpoints, http, places } = bind(config, &services, &mut log)?;
     if let Err(error) = shard::raise_descriptor_limit() {
         log.write(Module::Server, Level::Warning, format_args!("the limit of open files can't be raised: {error}"));
@@ -216,7 +220,8 @@ fn bind(config: &Config, services: &Services, log: &mut Log) -> Result<Sockets, 
         let ambiguous = || invalid("listener: give each listener a name or a line of its own".to_owned());
         let section = config.listener_section(index).ok_or_else(ambiguous)?;
         let endpoint = services.endpoint(&section).map_err(invalid)?;
-        let engine = Arc::new(settings::engine(listener, &services.router_id, &services.memory));
+        let engine = settings::engine(listener, &services.router_id, &services.memory);
+        let engine = Arc::new(endpoint.profile.engine_settings(engine));
         let site = Rc::new(http::Site::new(listener));
         for socket in listen::bind(listener)? {
             let fault = |error| BindError { line: listener.line, place: listener.host.clone(), error };
@@ -245,7 +250,12 @@ fn announce(config: &Config, router_id: &str, log: &mut Log) {
         log.write(Module::Agent, Level::Warning, format_args!("{warning}"));
     }
     log.write(Module::Server, Level::Info, format_args!("Container Name: {router_id}"));
-    log.write(Module::Router, Level::Info, format_args!("Router started in Standalone mode"));
+    let mode = match settings::mode(config) {
+        Mode::Standalone => "Standalone mode".to_owned(),
+        Mode::Interior => format!("Interior mode, area=0 id={router_id}"),
+        Mode::Edge => "Edge mode".to_owned(),
+    };
+    log.write(Module::Router, Level::Info, format_args!("Router started in {mode}"));
     log.write(Module::Router, Level::Info, format_args!("Version: ringway {}", env!("CARGO_PKG_VERSION")));
 }
 

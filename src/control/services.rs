@@ -2,8 +2,10 @@
 //!
 //! This file only delegates. Each service keeps its state and logic in a module of its own.
 
+use super::connectors::Connectors;
 use super::log::Log;
 use super::management::Management;
+use super::refusals::Refusals;
 use super::{ControlError, Overrides};
 use crate::config::Config;
 use crate::dispatch::Notification;
@@ -19,6 +21,8 @@ pub(super) struct Services {
     pub router_id: String,
     pub mode: Mode,
     pub memory: Arc<Memory>,
+    pub connectors: Connectors,
+    pub refusals: Refusals,
 }
 
 impl Services {
@@ -29,8 +33,14 @@ impl Services {
         memory: &Arc<Memory>,
         _log: &mut Log,
     ) -> Result<Services, ControlError> {
-        let mode = config.singleton("router").text("mode").and_then(|mode| Mode::from_name(&mode)).unwrap_or_default();
-        Ok(Services { router_id: router_id.to_owned(), mode, memory: memory.clone() })
+        let mode = super::settings::mode(config);
+        Ok(Services {
+            router_id: router_id.to_owned(),
+            mode,
+            memory: memory.clone(),
+            connectors: Connectors::default(),
+            refusals: Refusals::default(),
+        })
     }
 
     /// Returns what the shards need before they accept connections.
@@ -41,20 +51,28 @@ impl Services {
 
 impl Management {
     /// Spawns the services' tasks, once the shards run.
-    pub(super) fn start_services(self: &Rc<Self>) {}
+    pub(super) fn start_services(self: &Rc<Self>) {
+        self.start_connectors();
+    }
 
     /// Rereads the services' files, on SIGHUP.
     pub(super) async fn reload_services(self: Rc<Self>) {}
 
     pub(super) fn handle_notification(self: &Rc<Self>, _shard: ShardId, notification: Notification) {
         match notification {
+            Notification::Connector(connector, event) => self.services.connectors.handle_event(connector, event),
+            Notification::RouterRefused { connection, reason } => {
+                self.services.refusals.log(self.reporter.borrow_mut().log(), connection, reason)
+            }
             Notification::Reply { ticket, value } => self.shards.reply(ticket, value),
         }
     }
 
     /// Applies a CREATE, UPDATE or DELETE that came in on connection `[Cn]`. On error nothing may have changed.
     pub(super) async fn apply_edit(self: &Rc<Self>, edit: &Edit, _connection: u64) -> Result<(), Response> {
-        let entity = edit.section.entity;
-        Err(Response::error(Status::NotImplemented, format!("{entity} cannot be changed at run time")))
+        match edit.section.entity {
+            "connector" => self.edit_connector(edit),
+            entity => Err(Response::error(Status::NotImplemented, format!("{entity} cannot be changed at run time"))),
+        }
     }
 }

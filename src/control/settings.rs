@@ -1,9 +1,10 @@
 //! A configuration in the words of engine and routing.
 
 use super::ControlError;
-use crate::config::{self, Config, ListenerConfig, StripAnnotations};
+use crate::config::{self, Config, Configured, ListenerConfig, StripAnnotations};
 use crate::engine;
 use crate::limits;
+use crate::link::Mode;
 use crate::management::Figures;
 use crate::memory::Memory;
 use crate::routing::{
@@ -22,7 +23,16 @@ pub fn check(config: &Config) -> Result<(), (usize, String)> {
 
 /// The configured id, or a random one.
 pub fn router_id(config: &Config) -> String {
-    config.router.id.clone().unwrap_or_else(|| format!("Standalone_{:016x}", random()))
+    let prefix = match mode(config) {
+        Mode::Standalone => "Standalone",
+        Mode::Interior => "Interior",
+        Mode::Edge => "Edge",
+    };
+    config.router.id.clone().unwrap_or_else(|| format!("{prefix}_{:016x}", random()))
+}
+
+pub(super) fn mode(config: &Config) -> Mode {
+    config.singleton("router").text("mode").and_then(|mode| Mode::from_name(&mode)).unwrap_or_default()
 }
 
 /// The machine's.
@@ -34,7 +44,7 @@ fn host_name() -> String {
     String::from_utf8_lossy(name).into_owned()
 }
 
-fn random() -> u64 {
+pub(super) fn random() -> u64 {
     let mut bytes = [0u8; 8];
     // SAFETY: eight writable bytes. So few can't be had short, and it fails only where the kernel has no such call.
     unsafe { libc::getrandom(bytes.as_mut_ptr().cast(), bytes.len(), 0) };
@@ -46,7 +56,7 @@ pub fn figures(config: &Config, router_id: &str, shards: usize) -> Figures {
     Figures {
         id: router_id.to_owned(),
         host_name: host_name(),
-        mode: "standalone",
+        mode: mode(config).name(),
         version: env!("CARGO_PKG_VERSION"),
         metadata: config.router.metadata.clone(),
         worker_threads: config.router.worker_threads.map_or(shards as u32, u32::from),
@@ -72,6 +82,34 @@ pub fn engine(listener: &ListenerConfig, router_id: &str, memory: &Arc<Memory>) 
         strip_outgoing: matches!(listener.strip_annotations, StripAnnotations::Out | StripAnnotations::Both),
         ..engine::Settings::default()
     }
+}
+
+/// Returns the engine settings for a connector's connection to `host`.
+pub(super) fn connector_engine(
+    section: &Configured,
+    host: &str,
+    router_id: &str,
+    memory: &Arc<Memory>,
+) -> engine::Settings {
+    let positive = |name| section.integer(name).filter(|number| *number > 0).map(|number| number as u32);
+    let strip = section.text("stripAnnotations");
+    engine::Settings {
+        container_id: router_id.to_owned(),
+        hostname: Some(host.to_owned()),
+        max_frame_size: positive("maxFrameSize").unwrap_or(0).max(limits::MAX_FRAME_SIZE_MIN),
+        channel_max: (positive("maxSessions").unwrap_or(u32::MAX).min(limits::MAX_SESSIONS_DEFAULT) - 1) as u16,
+        idle_timeout: Duration::from_secs(section.integer("idleTimeoutSeconds").unwrap_or(0)),
+        max_session_frames: positive("maxSessionFrames"),
+        memory: memory.clone(),
+        strip_incoming: matches!(strip.as_deref(), Some("in" | "both")),
+        strip_outgoing: matches!(strip.as_deref(), Some("out" | "both")),
+        ..engine::Settings::default()
+    }
+}
+
+pub(super) fn connector_link_capacity(section: &Configured) -> u32 {
+    let capacity = section.integer("linkCapacity").filter(|capacity| *capacity > 0);
+    capacity.map_or(limits::LINK_CAPACITY_DEFAULT, |capacity| capacity as u32)
 }
 
 pub fn rules(config: &Config) -> Result<AddressRules, ControlError> {

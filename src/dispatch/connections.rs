@@ -27,6 +27,10 @@ pub struct Facts {
     /// Management closed it.
     pub is_closing: bool,
     pub(crate) profile: Arc<Profile>,
+    /// The higher of the inter-router costs configured at the two ends.
+    pub(crate) cost: u32,
+    /// The peer is a Ringway router in an inter-router or edge role.
+    pub(crate) is_ringway: bool,
     /// Set before the first decrypted byte arrives.
     pub(crate) tls: Option<Arc<TlsInfo>>,
 }

@@ -22,8 +22,10 @@ mod anonymous;
 mod away;
 mod commands;
 mod connections;
+mod connector;
 mod direct;
 mod events;
+mod handshake;
 mod moving;
 mod notes;
 mod notification;
@@ -40,6 +42,7 @@ mod shares;
 mod trace;
 
 pub use connections::{ConnectionRow, CONNECTION_BYTES};
+pub(crate) use connector::ConnectorEvent;
 pub use moving::Moved;
 pub(crate) use notification::Notification;
 pub(crate) use profile::Profile;
@@ -375,6 +378,8 @@ impl Dispatch {
         match event {
             Event::SaslInit(init) => self.sasl_init(id, *init),
             Event::SaslResponse(response) => self.sasl_response(id, &response),
+            Event::SaslMechanisms(offered) => self.sasl_mechanisms(id, &offered),
+            Event::SaslChallenge(_) => self.abort_login(id, "unexpected SASL challenge"),
             Event::Opened(open) => self.opened(id, *open, now),
             Event::Attached { link, attach } => self.attach_asked(id, link, attach, now),
             Event::LinkEnded { link, token, closed, error } => {
@@ -495,6 +500,7 @@ impl Dispatch {
         }
         self.requester_gone(connection, now);
         self.connection_over_elsewhere(id);
+        self.connector_closed(id, error.as_deref());
         self.report(Report::ConnectionClosed { connection, error });
     }
 
@@ -584,6 +590,11 @@ impl Dispatch {
     ) -> u64 {
         let mut engine = Engine::new(settings.clone(), now);
         admission::admit(&mut engine);
+        self.add_peer(id, engine, link_capacity)
+    }
+
+    /// Registers a new connection and returns its number.
+    fn add_peer(&mut self, id: ConnectionId, mut engine: Engine, link_capacity: u32) -> u64 {
         if self.trace.is_of_all {
             engine.set_trace(true);
         }

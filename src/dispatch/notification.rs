@@ -9,6 +9,10 @@ use std::any::Any;
 pub(crate) enum Notification {
     /// The result of a function that the control thread ran on this shard.
     Reply { ticket: u64, value: Box<dyn Any + Send> },
+    /// An event for the connector with this entity number.
+    Connector(u64, super::ConnectorEvent),
+    /// Connection `[Cn]` was closed because of what the router at its other end is or did.
+    RouterRefused { connection: u64, reason: String },
 }
 
 impl Dispatch {

@@ -46,6 +46,9 @@ impl Dispatch {
     }
 
     pub(super) fn opened(&mut self, id: ConnectionId, open: RemoteOpen, now: Time) {
+        if !self.check_router_handshake(id, &open) {
+            return;
+        }
         let Some(peer) = find(&mut self.peers, id) else { return };
         peer.opened = true;
         peer.facts.opened_at = now;
@@ -53,12 +56,14 @@ impl Dispatch {
         peer.facts.properties = open.properties;
         let (connection, link_capacity) = (peer.number, peer.link_capacity);
         self.router.connection_opened(id, link_capacity);
-        self.report(Report::ConnectionOpened {
-            connection,
-            container_id: open.container_id,
-            hostname: open.hostname,
-            product: open.product,
-            version: open.version,
-        });
+        if !self.connector_opened(id) {
+            self.report(Report::ConnectionOpened {
+                connection,
+                container_id: open.container_id,
+                hostname: open.hostname,
+                product: open.product,
+                version: open.version,
+            });
+        }
     }
 }

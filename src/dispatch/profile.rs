@@ -1,8 +1,10 @@
 //! Settings that a connection inherits from its listener or connector, beyond those of its engine.
 
 use super::{find, Dispatch};
+use crate::engine::OpenProperties;
 use crate::ids::ConnectionId;
 use crate::link::Role;
+use crate::security::Login;
 use std::sync::Arc;
 
 /// Shared by all connections of one listener or connector. The default describes an ordinary client listener.
@@ -15,12 +17,19 @@ pub(crate) struct Profile {
     pub cost: u32,
     /// This router dials the connection.
     pub is_connector: bool,
+    /// The entity number of the connector that waits for this connection's events.
+    pub connector: Option<u64>,
+    /// A connector's credentials. `None` connects without a SASL layer.
+    pub login: Option<Login>,
+    /// The configured `openProperties` and `failoverUrls`.
+    pub open_properties: OpenProperties,
 }
 
 impl Dispatch {
     /// Assigns a new connection's profile. Call it before the connection's first input.
     pub(crate) fn set_profile(&mut self, id: ConnectionId, profile: Arc<Profile>) {
         if let Some(peer) = find(&mut self.peers, id) {
+            peer.engine.set_open_properties(profile.properties_for(peer.number));
             peer.facts.profile = profile;
         }
     }

@@ -23,15 +23,20 @@ impl Engine {
     /// the ones about SASL mean nothing here.
     pub fn connect(settings: Arc<Settings>, sasl: bool, now: Time) -> Engine {
         let mut engine = Engine::new(settings, now);
-        engine.is_initiator = true;
-        engine.asks_for_sasl = sasl;
-        if sasl {
-            engine.write_bytes(&PROTOCOL_HEADER_SASL);
-        } else {
-            engine.write_bytes(&PROTOCOL_HEADER_AMQP);
-            engine.write_open();
-        }
+        engine.initiate(sasl);
         engine
+    }
+
+    /// Makes a new engine the connecting side and writes its protocol header.
+    pub(crate) fn initiate(&mut self, sasl: bool) {
+        self.is_initiator = true;
+        self.asks_for_sasl = sasl;
+        if sasl {
+            self.write_bytes(&PROTOCOL_HEADER_SASL);
+        } else {
+            self.write_bytes(&PROTOCOL_HEADER_AMQP);
+            self.write_open();
+        }
     }
 
     /// The protocol header that the peer answered with, where it isn't the one that we asked for: what it would speak.

@@ -102,6 +102,8 @@ pub struct Engine {
     pub(super) asks_for_sasl: bool,
     /// Our open is out.
     pub(super) open_sent: bool,
+    /// Additional properties for our open, until it is sent.
+    pub(super) open_properties: Option<Box<OpenProperties>>,
     /// The protocol header that the peer answered with, where it isn't the one that was asked for.
     pub(super) other_protocol: Option<[u8; 8]>,
     /// The latest time that a `handle_*` told.
@@ -183,6 +185,7 @@ impl Engine {
             is_initiator: false,
             asks_for_sasl: false,
             open_sent: false,
+            open_properties: None,
             other_protocol: None,
             now,
             began: now,

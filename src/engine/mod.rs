@@ -47,6 +47,7 @@ mod window;
 pub(crate) use attach::{AttachError, AttachFields};
 pub use connection::Engine;
 pub use moving::Suspended;
+pub(crate) use opening::OpenProperties;
 pub use run::{Arrivals, Run};
 pub use settings::{Settings, CAPABILITIES, PRODUCT};
 pub use transmit::Transmit;

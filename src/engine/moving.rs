@@ -170,6 +170,7 @@ impl Engine {
             is_initiator: false,
             asks_for_sasl: false,
             open_sent: true,
+            open_properties: None,
             other_protocol: None,
             now: suspended.now,
             began: suspended.began,

@@ -19,7 +19,28 @@ const IDLE_TIME_OUT_MIN: u32 = 50;
 /// Properties of a peer's open that are kept for whoever asks; longer ones are not.
 const KEPT_PROPERTIES_BYTES_MAX: usize = 4096;
 
+/// Encoded entries for the properties map of our open.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OpenProperties {
+    count: u32,
+    entries: Vec<u8>,
+}
+
+impl OpenProperties {
+    /// Adds a key. The caller must encode exactly one value into the returned buffer.
+    pub(crate) fn add(&mut self, key: &str) -> &mut Vec<u8> {
+        self.count += 1;
+        encode::symbol(&mut self.entries, key);
+        &mut self.entries
+    }
+}
+
 impl Engine {
+    /// Sets the properties that our open carries in addition to product and version.
+    pub(crate) fn set_open_properties(&mut self, properties: OpenProperties) {
+        self.open_properties = Some(Box::new(properties));
+    }
+
     pub(super) fn on_open(&mut self, open: &wire::Open<'_>) -> Result<Event, Violation> {
         if let Some(fault) = self.refusal.take() {
             return Err(Violation::connection(fault.condition, fault.description));
@@ -66,7 +87,9 @@ impl Engine {
         encode::string(&mut properties, settings.product);
         encode::symbol(&mut properties, "version");
         encode::string(&mut properties, &settings.version);
-        encode::finish(&mut properties, map, crate::wire::value::code::MAP8, 4);
+        let additional = self.open_properties.take().map(|boxed| *boxed).unwrap_or_default();
+        properties.extend_from_slice(&additional.entries);
+        encode::finish(&mut properties, map, crate::wire::value::code::MAP8, 4 + 2 * additional.count);
         let idle = (settings.idle_timeout / 2).as_millis().min(u128::from(u32::MAX)) as u32;
         let open = wire::Open {
             container_id: &settings.container_id,

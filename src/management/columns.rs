@@ -174,9 +174,9 @@ pub const LINK: &[Column<LinkRow>] = &[
 #[rustfmt::skip]
 pub const CONNECTION: &[Column<ConnectionRow>] = &[
     column("host", Text, |row, out| out.text(&row.facts.host), "Where the peer is"),
-    column("role", Text, |_, out| out.text("normal"), "The listener's role"),
+    column("role", Text, |row, out| out.text(row.facts.profile.role.name()), "The role of its listener or connector"),
     column("protocol", Text, |_, out| out.text("amqp"), "What is spoken"),
-    column("dir", DIRECTIONS, |_, out| out.text("in"), "Who connected: in, the peer"),
+    column("dir", DIRECTIONS, |row, out| out.text(if row.facts.profile.is_connector { "out" } else { "in" }), "in if the peer connected, out if this router did"),
     column("container", Text, |row, out| out.or_null(Some(&*row.facts.container), Out::text), "The peer's container id"),
     column("sasl", Text, |row, out| out.or_null(row.facts.mechanism.as_deref(), Out::text), "The SASL mechanism that was used"),
     column("isAuthenticated", Boolean, |row, out| out.boolean(row.facts.mechanism.is_some()), "It came in by SASL"),

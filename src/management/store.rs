@@ -206,7 +206,7 @@ fn fill(short: &str, attributes: &mut BTreeMap<String, Datum>) {
         }
         "router.config.linkRoute" => put("operStatus", Datum::text("inactive")),
         "router.config.autoLink" => put("operStatus", Datum::text("inactive")),
-        "connector" => put("connectionStatus", Datum::text("FAILED")),
+        "connector" => put("connectionStatus", Datum::text("INITIALIZING")),
         "router" => put("area", Datum::text("0")),
         "policy" => {
             let figures = ["connectionsProcessed", "connectionsDenied", "connectionsCurrent", "linksDenied"];

@@ -39,7 +39,7 @@ mod turn;
 mod tests;
 
 pub use application::Application;
-pub(crate) use command::{Command, Endpoint, Setup};
+pub(crate) use command::{Command, Dialed, Endpoint, Setup};
 pub use mailbox::{Change, Mailbox, Order, Report, Reports, PAGES_MAX};
 pub use ring::RingError;
 pub use turn::{Place, Turn};

@@ -230,6 +230,12 @@ impl Application for Serve {
                 self.endpoints.retain(|_, (socket, _)| socket.strong_count() > 0);
                 self.endpoints.insert(listener.number, (Arc::downgrade(&listener.socket), endpoint));
             }
+            Command::Connected(id, dialed) => {
+                self.dispatch.dialed(id, &dialed.engine, dialed.link_capacity, dialed.endpoint.profile, now);
+                self.dispatch.note_peer(id, &dialed.authority, u32::MAX);
+            }
+            // The event loop leaves it unhandled only while it is stopping.
+            Command::Connect(..) => {}
             Command::Run(task) => task(&mut self.dispatch, now),
         }
     }

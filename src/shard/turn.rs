@@ -12,7 +12,7 @@ use super::ring::{Completion, Operation, Ring, RingError, INDEX_MAX};
 use super::spin::{Look, Spent, Spin};
 use super::stream::{Message, Phase, SendOutcome, Stream, Travelling};
 use super::timers::{Timer, Timers};
-use super::{Listener, ShardError};
+use super::{Command, Listener, ShardError};
 use crate::arena::Arena;
 use crate::ids::{ConnectionId, ShardId};
 use crate::memory::Memory;
@@ -564,6 +564,12 @@ impl<A: Application> Turn<A> {
         while let Some(inbound) = self.mailbox.poll_order() {
             let order = match inbound {
                 Inbound::Order(order) => order,
+                Inbound::Command(Command::Connect(socket, dialed)) if matches!(self.stop, Stop::No) => {
+                    let id = self.connect(socket);
+                    self.counters.connections_opened += 1;
+                    self.application.command(Command::Connected(id, dialed), self.now);
+                    continue;
+                }
                 Inbound::Command(command) => {
                     self.application.command(command, self.now);
                     continue;

@@ -84,6 +84,31 @@ pub enum Value<'a> {
     Described(Described<'a>),
 }
 
+impl<'a> Value<'a> {
+    /// Returns a string or symbol.
+    pub(crate) fn as_text(self) -> Option<&'a str> {
+        match self {
+            Value::String(text) | Value::Symbol(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    /// Returns an integer of any width, if it fits.
+    pub(crate) fn as_integer(self) -> Option<i64> {
+        match self {
+            Value::Ubyte(value) => Some(value.into()),
+            Value::Ushort(value) => Some(value.into()),
+            Value::Uint(value) => Some(value.into()),
+            Value::Ulong(value) => value.try_into().ok(),
+            Value::Byte(value) => Some(value.into()),
+            Value::Short(value) => Some(value.into()),
+            Value::Int(value) => Some(value.into()),
+            Value::Long(value) => Some(value),
+            _ => None,
+        }
+    }
+}
+
 /// A list: its elements one behind another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct List<'a> {

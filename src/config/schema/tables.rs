@@ -115,7 +115,6 @@ const MODULES: Kind = Choice(&[
 const TLS: &str = "TLS";
 const SASL: &str = "SASL beyond ANONYMOUS";
 const POLICY: &str = "policy";
-const BETWEEN: &str = "links between routers";
 const WAYPOINTS: &str = "waypoints and phases";
 const TENANTS: &str = "multi-tenancy";
 
@@ -133,8 +132,7 @@ const ROUTER: &[Attribute] = &[
         Choice(&["standalone", "interior", "edge"]),
         "standalone",
         "Alone, a node of a network, or at its edge",
-    )
-    .without(BETWEEN, "the router is standalone"),
+    ),
     told("area", Text, "The area of the network; always 0"),
     told("version", Text, "The version of the router"),
     told("hostName", Text, "The name of the machine"),
@@ -232,8 +230,7 @@ const LISTENER: &[Attribute] = &[
     attribute("host", Text, "", "Name or address of the interface; all of them where it is empty"),
     attribute("port", Port, "amqp", "Number or name of the port"),
     unset("socketAddressFamily", FAMILY, "Only addresses of this family").or(&["protocolFamily"]),
-    attribute("role", ROLE, "normal", "Who connects: clients, routers, brokers with link routes, edge routers")
-        .closed_without("links to routers and brokers"),
+    attribute("role", ROLE, "normal", "Who connects: clients, routers, brokers with link routes, edge routers"),
     attribute("cost", Integer(1, i32::MAX as u64), "1", "Cost of a link to another router over this listener"),
     unset("sslProfile", Text, "Name of the sslProfile of its connections").closed_without(TLS),
     unset("saslMechanisms", Words, "SASL mechanisms that are offered"),
@@ -266,9 +263,7 @@ const LISTENER: &[Attribute] = &[
     attribute("linkCapacity", LINK_CAPACITY, "250", "Deliveries that a link may have outstanding"),
     attribute("multiTenant", Boolean, "no", "Addresses belong to the vhost that a client opened")
         .closed_without(TENANTS),
-    unset("failoverUrls", Items, "Where clients turn when the connection is lost")
-        .or(&["failoverList"])
-        .without("failover lists", "clients aren't told of them"),
+    unset("failoverUrls", Items, "Where clients turn when the connection is lost").or(&["failoverList"]),
     attribute("healthz", Boolean, "yes", "An http listener answers /healthz"),
     attribute("metrics", Boolean, "yes", "An http listener answers /metrics"),
     attribute("websockets", Boolean, "yes", "An http listener takes AMQP over WebSocket; not served yet"),
@@ -284,8 +279,7 @@ const LISTENER: &[Attribute] = &[
     .without("a log of messages", "messages aren't logged"),
     unset("policyVhost", Text, "The vhost whose policy holds, whatever the client opened")
         .without(POLICY, "nothing is denied"),
-    unset("openProperties", Properties, "Properties that the router's open frame has beside its own")
-        .without("own open properties", "they aren't sent"),
+    unset("openProperties", Properties, "Properties that the router's open frame has beside its own"),
 ];
 
 const CONNECTOR: &[Attribute] = &[
@@ -323,7 +317,7 @@ const CONNECTOR: &[Attribute] = &[
         "What of each message is logged: none, all, or names of properties",
     )
     .or(&["logMessage"]),
-    unset("policyVhost", Text, "The vhost whose policy holds"),
+    unset("policyVhost", Text, "The vhost whose policy holds").without(POLICY, "nothing is denied"),
     unset("openProperties", Properties, "Properties that the router's open frame has beside its own"),
     told("failoverUrls", Text, "Where the peer says that others are").or(&["failoverList"]),
     told("connectionStatus", Text, "What the connection is doing"),
@@ -522,8 +516,7 @@ pub const ENTITIES: &[Entity] = &[
     entity("authServicePlugin", &[Create, Delete], AUTH_SERVICE_PLUGIN, "A service that proves who users are")
         .unserved(SASL, "it is left out"),
     entity("listener", &[Create, Delete], LISTENER, "A port on which connections are accepted"),
-    entity("connector", &[Create, Delete], CONNECTOR, "A connection that the router makes and keeps")
-        .unserved("connections that the router makes", "it isn't made"),
+    entity("connector", &[Create, Delete], CONNECTOR, "A connection that the router makes and keeps"),
     entity("log", &[Update], LOG, "What is logged of a part of the router, and where"),
     entity("address", &[Create, Delete], ADDRESS, "How messages to some addresses are treated")
         .of_type("router.config.address"),
