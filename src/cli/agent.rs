@@ -20,10 +20,10 @@ const RECEIVER: LinkId = LinkId { index: 1, generation: 0 };
 /// Which router's node is asked.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub struct Target {
-    /// The router to be asked, reached through the one that we connect to
+    /// Query this router through the one connected to
     #[arg(short = 'r', long = "router", value_name = "ROUTER-ID", conflicts_with = "edge_router")]
     pub router: Option<String>,
-    /// The edge router to be asked, reached through the one that we connect to
+    /// Query this edge router through the one connected to
     #[arg(short = 'd', long = "edge-router", value_name = "EDGE-ROUTER-ID")]
     pub edge_router: Option<String>,
 }

@@ -8,74 +8,74 @@ use serde_json::{json, Value};
 use std::fmt::Write;
 use std::time::Duration;
 
-/// Makes load on any AMQP 1.0 peer, and measures throughput and latency
+/// Generates load on any AMQP 1.0 peer, and measures throughput and latency
 ///
-/// By default each sender sends as fast as credit lets it (a closed loop), which shows throughput; latency says something at
-/// a fixed --rate, where it is counted from the moment at which a message was to be sent.
+/// By default senders send as fast as credit allows, which measures throughput. To measure latency use --rate: each
+/// message is then timed from when it was due.
 #[derive(Args, Debug)]
 #[command(version, disable_version_flag = true, args_override_self = true)]
 pub struct LoadArguments {
-    /// Senders and receivers, each pair on an address of its own
+    /// Number of sender and receiver pairs, each on its own address
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pairs: u32,
-    /// Senders, where there are not as many as receivers (1 and more receivers: fan-out)
+    /// Number of senders
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     senders: Option<u32>,
-    /// Receivers (1 and more senders: fan-in)
+    /// Number of receivers
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     receivers: Option<u32>,
-    /// Addresses that senders and receivers are spread over; by default as many as there are of the fewer
+    /// Number of addresses [default: the smaller of --senders and --receivers]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     addresses: Option<u32>,
-    /// What the addresses' names begin with; a number follows where there are several [default: that of --bus, or load]
+    /// Address name, numbered if there are several [default: the address in --bus, or load]
     #[arg(long, value_name = "NAME")]
     address: Option<String>,
-    /// Request and response: senders ask, receivers answer, latency is of the round trip
+    /// Send requests and wait for replies; latency is the round trip
     #[arg(long)]
     requests: bool,
-    /// Bytes of a message's body; below 8 there is no latency
+    /// Body size in bytes; latency needs at least 8
     #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = clap::value_parser!(u32).range(..=1 << 30))]
     body: u32,
-    /// Send settled: nobody waits for outcomes
+    /// Send pre-settled messages
     #[arg(long)]
     settled: bool,
-    /// Credit that each receiver keeps open
+    /// Credit window of each receiver
     #[arg(long, value_name = "N", default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     credit: u32,
-    /// Messages without an outcome (requests without a reply) that each sender may have [default: as credit lets it; requests: 1]
+    /// Maximum unsettled messages or open requests per sender [default: limited by credit; 1 with --requests]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     outstanding: Option<u32>,
-    /// Messages a second of all senders together, by the clock, however the peer keeps up (an open loop)
+    /// Total messages per second, sent on schedule (open loop)
     #[arg(long, value_name = "N")]
     rate: Option<f64>,
     /// Seconds to measure
     #[arg(long, value_name = "SECS", default_value_t = 10.0, conflicts_with = "count")]
     duration: f64,
-    /// Messages to measure, of all senders together
+    /// Total number of messages to measure
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
-    /// Seconds before that, in which messages don't count [default: 1; 0 with --count]
+    /// Seconds of unmeasured load at the start [default: 1; 0 with --count]
     #[arg(long, value_name = "SECS")]
     warm_up: Option<f64>,
-    /// Receivers that get each message, for counting losses (multicast)
+    /// Expected copies of each message, for counting multicast losses
     #[arg(long, value_name = "N", default_value_t = 1)]
     copies: u64,
-    /// Seconds to wait at the end for what is still missing, while nothing comes
+    /// Seconds to wait at the end for missing messages
     #[arg(long, value_name = "SECS", default_value_t = 5.0)]
     patience: f64,
-    /// Threads that make the load
+    /// Number of load threads
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1024))]
     threads: u16,
-    /// A thread looks for more so long before it sleeps: latencies are then the peer's alone
+    /// Poll for this long before sleeping, to keep wake-up time out of the latency
     #[arg(long, value_name = "MICROSECONDS", default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=1_000_000))]
     busy_poll: u32,
-    /// Process whose CPU time is told for each message: the router's
+    /// Report this process's CPU time per message
     #[arg(long, value_name = "PID")]
     router_pid: Option<u32>,
-    /// The figures as a JSON object
+    /// Print the results as JSON
     #[arg(long)]
     json: bool,
-    /// No line each second
+    /// Do not print progress each second
     #[arg(short = 'q', long)]
     quiet: bool,
     /// Print the version

@@ -17,7 +17,7 @@ const OK: i64 = 200;
 const CREATED: i64 = 201;
 const NO_CONTENT: i64 = 204;
 
-/// Does one management operation
+/// Runs a management operation
 ///
 /// QUERY [ATTRIBUTE...]; CREATE, UPDATE [ATTRIBUTE=VALUE...]; READ; DELETE; GET-TYPES, GET-ATTRIBUTES, GET-OPERATIONS,
 /// GET-ANNOTATIONS [TYPE]; GET-MGMT-NODES; GET-SCHEMA; GET-JSON-SCHEMA; GET-LOG [limit=N]; or any other operation that the
@@ -28,19 +28,19 @@ pub struct ManageArguments {
     /// The operation, in upper or lower case
     #[arg(value_name = "OPERATION")]
     operation: String,
-    /// What the operation takes: see above
+    /// Attribute names for QUERY; NAME=VALUE pairs for CREATE and UPDATE
     #[arg(value_name = "ARGUMENT")]
     arguments: Vec<String>,
-    /// Type of the entity: `listener`, or a whole name
+    /// Entity type, short (listener) or fully qualified
     #[arg(long = "type", value_name = "TYPE")]
     entity_type: Option<String>,
     /// Name of the entity
     #[arg(long)]
     name: Option<String>,
-    /// Identity of the entity; with it the name means nothing
+    /// Identity of the entity; takes precedence over --name
     #[arg(long, value_name = "ID")]
     identity: Option<String>,
-    /// Spaces that JSON is indented by; -1: all in one line
+    /// JSON indentation in spaces; -1 for a single line
     #[arg(long, default_value_t = 2, allow_negative_numbers = true)]
     indent: i32,
     /// Read attributes from the standard input: a JSON map, or a list of maps

@@ -24,39 +24,37 @@ use daemon::{Side, Starter};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// An AMQP 1.0 message router on io_uring, in place of qdrouterd.
+/// An AMQP 1.0 message router on io_uring that replaces qdrouterd.
 #[derive(Parser, Debug)]
 #[command(name = "ringway", version, disable_version_flag = true, args_override_self = true)]
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 struct Arguments {
-    /// Start on this configuration (qdrouterd.conf syntax, or JSON where its name ends in .json); without one the
-    /// router serves anybody on 127.0.0.1:5672
+    /// Configuration file, in qdrouterd.conf syntax or JSON (*.json). Without it, accept anonymous clients on
+    /// 127.0.0.1:5672
     #[arg(short = 'c', long = "config", alias = "conf", value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Check a configuration, say what is wrong with it, and exit
+    /// Validate a configuration and exit
     #[arg(long, value_name = "FILE", conflicts_with = "config")]
     check: Option<PathBuf>,
-    /// Start without what the configuration asks for and this version doesn't serve, and warn of each such thing
+    /// Warn about unsupported settings and start without them
     #[arg(long)]
     allow_unsupported: bool,
-    /// Carry messages with so many threads, a core each, whatever the configuration says (workerThreads); at most one for each
-    /// core that the process may use
+    /// Number of routing threads, at most one per available core (overrides workerThreads)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     shards: Option<u16>,
-    /// Latency mode, whatever the configuration says (busyPollMicroseconds): a thread without anything to do looks for more so
-    /// long before it sleeps. It costs a core as long as messages come more often than that
+    /// Poll for this long before sleeping: lower latency, more CPU (overrides busyPollMicroseconds)
     #[arg(long, value_name = "MICROSECONDS", value_parser = clap::value_parser!(u32).range(..=1_000_000))]
     busy_poll: Option<u32>,
     /// For debugging and measuring: connections stay on the shard that accepted them, messages cross instead
     #[arg(long, hide = true)]
     debug_no_moves: bool,
-    /// Accepted for qdrouterd's sake; nothing is read from there
+    /// Ignored; accepted for compatibility with qdrouterd
     #[arg(short = 'I', long = "include", value_name = "DIR")]
     include: Option<PathBuf>,
-    /// Go to the background; this process ends when the router serves
+    /// Run in the background; the command returns when the router is ready
     #[arg(short = 'd', long = "daemon")]
     daemon: bool,
-    /// With -d: write the daemon's process id there
+    /// With -d: write the process id to this file
     #[arg(short = 'P', long = "pidfile", value_name = "FILE")]
     pid_file: Option<PathBuf>,
     /// With -d: run as this user

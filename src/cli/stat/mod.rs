@@ -25,16 +25,16 @@ pub struct StatArguments {
     all_routers: bool,
     #[command(flatten)]
     target: Target,
-    /// Show so many rows at most; 0: all
+    /// Maximum number of rows; 0 for all
     #[arg(long, value_name = "LIMIT", default_value_t = 0, hide_default_value = true)]
     limit: usize,
-    /// Tables as CSV
+    /// Print tables as CSV
     #[arg(long)]
     csv: bool,
-    /// The entities with all their attributes, as JSON
+    /// Print all attributes as JSON
     #[arg(long, conflicts_with = "csv")]
     json: bool,
-    /// Columns of addresses and links beside the usual: credit, depth, alerts, latency
+    /// Add credit, depth, alert and latency columns to addresses and links
     #[arg(long)]
     flow: bool,
     /// More columns

@@ -35,10 +35,10 @@ const SIZE_DEFAULT: (u16, u16) = (80, 24);
 #[derive(Args, Debug)]
 #[command(version, disable_version_flag = true, args_override_self = true, infer_long_args = true)]
 pub struct TopArguments {
-    /// Seconds between two pictures
+    /// Refresh interval in seconds
     #[arg(short = 'i', long, value_name = "SECS", default_value_t = 1.0)]
     interval: f64,
-    /// Print one picture, of the first interval, and end
+    /// Print one screen after the first interval and exit
     #[arg(long)]
     once: bool,
     #[command(flatten)]

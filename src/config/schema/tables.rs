@@ -120,40 +120,41 @@ const TENANTS: &str = "multi-tenancy";
 
 /// Attributes that every entity has.
 pub const EVERY_ENTITY: &[Attribute] = &[
-    unset("name", Text, "A name, of one's own choice; without one the identity is the name").unique(),
-    told("identity", Text, "What tells this entity from all others; the router makes it up").unique(),
-    told("type", Text, "The type of the entity, with its whole name").required(),
+    unset("name", Text, "Unique name; defaults to the identity").unique(),
+    told("identity", Text, "Unique identifier assigned by the router").unique(),
+    told("type", Text, "Full name of the entity type").required(),
 ];
 
 const ROUTER: &[Attribute] = &[
-    unset("id", Text, "The router's own id in its network and its AMQP container id; a random one where it is absent"),
+    unset("id", Text, "Router id, also used as the AMQP container id; random if unset"),
     attribute(
         "mode",
         Choice(&["standalone", "interior", "edge"]),
         "standalone",
-        "Alone, a node of a network, or at its edge",
+        "Whether the router runs alone, inside a network or at its edge",
     ),
     told("area", Text, "The area of the network; always 0"),
     told("version", Text, "The version of the router"),
-    told("hostName", Text, "The name of the machine"),
-    attribute("helloIntervalSeconds", SECONDS, "1", "Seconds between the hellos to neighbouring routers")
+    told("hostName", Text, "Host name of the machine"),
+    attribute("helloIntervalSeconds", SECONDS, "1", "Interval between HELLO messages to neighboring routers")
         .or(&["helloInterval"]),
-    attribute("helloMaxAgeSeconds", SECONDS, "3", "Seconds without a hello after which a neighbour is lost")
+    attribute("helloMaxAgeSeconds", SECONDS, "3", "Time without a HELLO after which a neighbor is lost")
         .or(&["helloMaxAge"]),
     attribute("raIntervalSeconds", SECONDS, "30", "Seconds between router advertisements in a stable network")
         .or(&["raInterval"]),
-    attribute("raIntervalFluxSeconds", SECONDS, "4", "Seconds between them while the network changes")
-        .or(&["raIntervalFlux"]),
+    attribute(
+        "raIntervalFluxSeconds",
+        SECONDS,
+        "4",
+        "Seconds between router advertisements while the topology changes",
+    )
+    .or(&["raIntervalFlux"]),
     attribute("remoteLsMaxAgeSeconds", SECONDS, "60", "Seconds after which another router's link state is forgotten")
         .or(&["remoteLsMaxAge"]),
-    unset(
-        "workerThreads",
-        Integer(1, 1024),
-        "Threads that carry messages, a core each; one for each core where it is absent",
-    ),
-    unset("debugDumpFile", Path, "Where the buffers are described at the end")
+    unset("workerThreads", Integer(1, 1024), "Number of shards; defaults to one per available core"),
+    unset("debugDumpFile", Path, "File for qdrouterd's allocator dump")
         .or(&["debugDump"])
-        .ignored("there are no pools that it would describe"),
+        .ignored("Ringway writes no allocator dump"),
     unset("saslConfigDir", Path, "Directories with the SASL library's configuration")
         .or(&["saslConfigPath"])
         .without(SASL, "the directory isn't read"),
@@ -165,8 +166,8 @@ const ROUTER: &[Attribute] = &[
         "yes",
         "Whether link routes may have links that outlive their connection",
     ),
-    attribute("timestampsInUTC", Boolean, "no", "Times in the log are of UTC, not of the machine's zone"),
-    unset("timestampFormat", Text, "Format of times in the log, as strftime(3) has it; %%06lu for microseconds"),
+    attribute("timestampsInUTC", Boolean, "no", "Log times in UTC instead of local time"),
+    unset("timestampFormat", Text, "strftime(3) format of log times; %%06lu is microseconds"),
     attribute("allowUnsettledMulticast", Boolean, "no", "Unsettled multicast deliveries are always allowed")
         .deprecated()
         .ignored("unsettled multicast is always allowed"),
@@ -174,112 +175,107 @@ const ROUTER: &[Attribute] = &[
         "defaultDistribution",
         DISTRIBUTION,
         "balanced",
-        "How addresses are treated that no address section matches",
+        "Distribution of addresses that match no address section",
     ),
-    unset("metadata", Text, "Any words about the router, shown with it"),
+    unset("metadata", Text, "Free text shown by management"),
     attribute(
         "flowControl",
         FLOW_CONTROL,
         "share",
-        "Senders share what the consumers take, or each has its listener's linkCapacity",
+        "share: senders share the consumers' capacity; capacity: each sender gets linkCapacity",
     ),
-    attribute(
-        "creditSlack",
-        CREDIT_SLACK,
-        "100",
-        "Percent of the consumers' windows that may wait in the router beyond them",
-    ),
+    attribute("creditSlack", CREDIT_SLACK, "100", "Extra sender credit, as a percentage of the consumers' windows"),
     attribute(
         "multicastStallSeconds",
         Integer(0, 86_400),
         "2",
-        "Seconds without credit after which a multicast consumer is set aside",
+        "Seconds without credit after which a multicast consumer is skipped",
     ),
     attribute("drainWait", Milliseconds(60_000), "50", "Milliseconds that a consumer's drain waits for the senders"),
-    unset("memoryLimit", Quantity(1024), "Bytes that may be held for peers; half of the machine's memory where absent"),
-    attribute("maxConnections", Integer(1, 1 << 24), "65535", "Connections of all listeners at the same time"),
+    unset(
+        "memoryLimit",
+        Quantity(1024),
+        "Memory held for peers, at least 16m; defaults to half of the machine's or cgroup's memory",
+    ),
+    attribute("maxConnections", Integer(1, 1 << 24), "65535", "Maximum concurrent connections over all listeners"),
     attribute(
         "busyPollMicroseconds",
         Integer(0, 1_000_000),
         "0",
-        "Microseconds that a thread without anything to do looks for more before it sleeps (latency mode)",
+        "How long an idle shard polls before it sleeps (latency mode)",
     ),
 ];
 
 const SSL_PROFILE: &[Attribute] = &[
-    unset("ciphers", Text, "Ciphers that are allowed, as OpenSSL lists them"),
+    unset("ciphers", Text, "Allowed cipher suites, by their OpenSSL names"),
     unset("protocols", Text, "TLS versions that are allowed"),
-    unset("caCertFile", Path, "Certificates of the authorities that are trusted").or(&["certDb"]),
+    unset("caCertFile", Path, "Trusted CA certificates").or(&["certDb"]),
     unset("certFile", Path, "The certificate of the router"),
-    unset("privateKeyFile", Path, "The key of that certificate").or(&["keyFile"]),
+    unset("privateKeyFile", Path, "Private key of certFile").or(&["keyFile"]),
     unset("passwordFile", Path, "A file with the key's password").deprecated(),
     unset("password", Text, "The key's password: env:NAME, file:PATH, pass:WORD or literal:WORD").hidden(),
     unset("uidFormat", Text, "Which fields of a client's certificate make its user name"),
-    unset("uidNameMappingFile", Text, "A file that maps such names to others").or(&["displayNameFile"]),
+    unset("uidNameMappingFile", Text, "File that maps certificate user names to display names")
+        .or(&["displayNameFile"]),
 ];
 
 const AUTH_SERVICE_PLUGIN: &[Attribute] = &[
     unset("authService", Text, "host:port of the service").deprecated(),
     attribute("host", Text, "", "The service's host"),
     attribute("port", Port, "amqp", "The service's port"),
-    unset("realm", Text, "The host name that the service is asked with").or(&["saslInitHostname"]),
+    unset("realm", Text, "Host name sent to the service in sasl-init").or(&["saslInitHostname"]),
     unset("sslProfile", Text, "The sslProfile of the connection to the service").or(&["authSslProfile"]),
 ];
 
 const LISTENER: &[Attribute] = &[
-    attribute("host", Text, "", "Name or address of the interface; all of them where it is empty"),
+    attribute("host", Text, "", "Host name or address to listen on; empty for all interfaces"),
     attribute("port", Port, "amqp", "Number or name of the port"),
     unset("socketAddressFamily", FAMILY, "Only addresses of this family").or(&["protocolFamily"]),
-    attribute("role", ROLE, "normal", "Who connects: clients, routers, brokers with link routes, edge routers"),
+    attribute("role", ROLE, "normal", "Kind of peer: clients, interior routers, brokers or edge routers"),
     attribute("cost", Integer(1, i32::MAX as u64), "1", "Cost of a link to another router over this listener"),
     unset("sslProfile", Text, "Name of the sslProfile of its connections").closed_without(TLS),
     unset("saslMechanisms", Words, "SASL mechanisms that are offered"),
-    attribute("authenticatePeer", Boolean, "no", "Peers have to prove who they are").closed_without(SASL),
-    unset("saslPlugin", Text, "Name of the authServicePlugin that is asked").closed_without(SASL),
-    attribute("requireEncryption", Boolean, "no", "Connections have to be encrypted").closed_without(TLS),
-    attribute("requireSsl", Boolean, "no", "Connections have to be over TLS").closed_without(TLS),
-    unset("trustedCertsFile", Path, "Certificates that clients' have to be signed by")
+    attribute("authenticatePeer", Boolean, "no", "Require peers to authenticate").closed_without(SASL),
+    unset("saslPlugin", Text, "Name of the authServicePlugin that authenticates peers").closed_without(SASL),
+    attribute("requireEncryption", Boolean, "no", "Refuse unencrypted connections").closed_without(TLS),
+    attribute("requireSsl", Boolean, "no", "Refuse connections without TLS").closed_without(TLS),
+    unset("trustedCertsFile", Path, "CA certificates accepted for client certificates")
         .or(&["trustedCerts"])
         .closed_without(TLS),
-    attribute("maxFrameSize", ANY_U32, "16384", "Largest frame that is taken, in bytes; 512 at least"),
-    attribute("maxSessions", ANY_U32, "32768", "Sessions of a connection at the same time"),
+    attribute("maxFrameSize", ANY_U32, "16384", "Maximum incoming frame size in bytes, at least 512"),
+    attribute("maxSessions", ANY_U32, "32768", "Maximum sessions per connection"),
     unset("maxSessionFrames", ANY_U32, "Incoming window of a session, in frames"),
     attribute(
         "idleTimeoutSeconds",
         Integer(0, 4_294_967),
         "16",
-        "Seconds without a frame after which a peer is lost; 0: never",
+        "Close a connection that is silent for this long; 0 disables the timeout",
     ),
     attribute(
         "initialHandshakeTimeoutSeconds",
         Integer(0, 4_294_967),
         "0",
-        "Seconds that a peer has to open its connection; 0: the router's own 60",
+        "Time allowed for opening a connection; 0 means 60",
     ),
-    attribute("maxMessageSize", ANY_U63, "0", "Largest message that is taken, in bytes; 0: any"),
-    attribute("maxLinks", Integer(1, 1 << 24), "65536", "Links of a connection at the same time"),
-    attribute("maxUnsettled", Integer(1, 1 << 24), "131072", "Unsettled deliveries of a session, each way"),
-    attribute("stripAnnotations", STRIP, "both", "Which way the router's own annotations are taken off"),
-    attribute("linkCapacity", LINK_CAPACITY, "250", "Deliveries that a link may have outstanding"),
+    attribute("maxMessageSize", ANY_U63, "0", "Maximum message size in bytes; 0 for no limit"),
+    attribute("maxLinks", Integer(1, 1 << 24), "65536", "Maximum links per connection"),
+    attribute("maxUnsettled", Integer(1, 1 << 24), "131072", "Maximum unsettled deliveries per session and direction"),
+    attribute("stripAnnotations", STRIP, "both", "Direction in which router annotations are removed"),
+    attribute("linkCapacity", LINK_CAPACITY, "250", "Maximum outstanding deliveries per link"),
     attribute("multiTenant", Boolean, "no", "Addresses belong to the vhost that a client opened")
         .closed_without(TENANTS),
-    unset("failoverUrls", Items, "Where clients turn when the connection is lost").or(&["failoverList"]),
+    unset("failoverUrls", Items, "Alternative URLs advertised to clients").or(&["failoverList"]),
     attribute("healthz", Boolean, "yes", "An http listener answers /healthz"),
     attribute("metrics", Boolean, "yes", "An http listener answers /metrics"),
     attribute("websockets", Boolean, "yes", "An http listener takes AMQP over WebSocket; not served yet"),
-    attribute("http", Boolean, "no", "It speaks HTTP, and no AMQP"),
-    unset("httpRootDir", Path, "Directory of the files that it serves; implies http").or(&["httpRoot"]),
-    attribute(
-        "messageLoggingComponents",
-        Items,
-        "none",
-        "What of each message is logged: none, all, or names of properties",
-    )
-    .or(&["logMessage"])
-    .without("a log of messages", "messages aren't logged"),
-    unset("policyVhost", Text, "The vhost whose policy holds, whatever the client opened")
+    attribute("http", Boolean, "no", "Serve HTTP on this port"),
+    unset("httpRootDir", Path, "Directory of static files; implies http").or(&["httpRoot"]),
+    attribute("messageLoggingComponents", Items, "none", "Message fields to log: none, all, or a list of names")
+        .or(&["logMessage"])
+        .without("a log of messages", "messages aren't logged"),
+    unset("policyVhost", Text, "Vhost whose policy applies, regardless of the host name in the open frame")
         .without(POLICY, "nothing is denied"),
-    unset("openProperties", Properties, "Properties that the router's open frame has beside its own"),
+    unset("openProperties", Properties, "Extra properties for the router's open frame"),
 ];
 
 const CONNECTOR: &[Attribute] = &[
@@ -290,51 +286,47 @@ const CONNECTOR: &[Attribute] = &[
         "role",
         ROLE,
         "normal",
-        "What the peer is: a broker, a router, one with link routes, an interior of this edge",
+        "Kind of connection: ordinary, to an interior router, to a broker, or an edge uplink",
     ),
     attribute("cost", Integer(1, i32::MAX as u64), "1", "Cost of the link to another router"),
     unset("sslProfile", Text, "Name of the sslProfile of the connection"),
     unset("saslMechanisms", Words, "SASL mechanisms that may be used"),
-    attribute("allowRedirect", Boolean, "yes", "The peer may name other places to connect to"),
-    attribute("maxFrameSize", ANY_U32, "16384", "Largest frame that is taken, in bytes; 512 at least"),
-    attribute("maxSessions", ANY_U32, "32768", "Sessions of the connection at the same time"),
+    attribute("allowRedirect", Boolean, "yes", "Allow the peer to redirect the connection"),
+    attribute("maxFrameSize", ANY_U32, "16384", "Maximum incoming frame size in bytes, at least 512"),
+    attribute("maxSessions", ANY_U32, "32768", "Maximum sessions per connection"),
     unset("maxSessionFrames", ANY_U32, "Incoming window of a session, in frames"),
     attribute(
         "idleTimeoutSeconds",
         Integer(0, 4_294_967),
         "16",
-        "Seconds without a frame after which the peer is lost; 0: never",
+        "Close a connection that is silent for this long; 0 disables the timeout",
     ),
-    attribute("stripAnnotations", STRIP, "both", "Which way the router's own annotations are taken off"),
-    attribute("linkCapacity", LINK_CAPACITY, "250", "Deliveries that a link may have outstanding"),
-    attribute("verifyHostname", Boolean, "yes", "The peer's certificate has to be of the host").or(&["verifyHostName"]),
-    unset("saslUsername", Text, "The user that the router is to the peer"),
-    unset("saslPassword", Text, "Its password: env:NAME, file:PATH or pass:WORD").hidden(),
-    attribute(
-        "messageLoggingComponents",
-        Items,
-        "none",
-        "What of each message is logged: none, all, or names of properties",
-    )
-    .or(&["logMessage"]),
-    unset("policyVhost", Text, "The vhost whose policy holds").without(POLICY, "nothing is denied"),
-    unset("openProperties", Properties, "Properties that the router's open frame has beside its own"),
-    told("failoverUrls", Text, "Where the peer says that others are").or(&["failoverList"]),
-    told("connectionStatus", Text, "What the connection is doing"),
-    told("connectionMsg", Text, "The last word about it"),
+    attribute("stripAnnotations", STRIP, "both", "Direction in which router annotations are removed"),
+    attribute("linkCapacity", LINK_CAPACITY, "250", "Maximum outstanding deliveries per link"),
+    attribute("verifyHostname", Boolean, "yes", "Require the peer's certificate to match host").or(&["verifyHostName"]),
+    unset("saslUsername", Text, "User name for authenticating to the peer"),
+    unset("saslPassword", Text, "Password: env:NAME, file:PATH or pass:WORD").hidden(),
+    attribute("messageLoggingComponents", Items, "none", "Message fields to log: none, all, or a list of names")
+        .or(&["logMessage"]),
+    unset("policyVhost", Text, "Vhost whose policy applies, regardless of the host name in the open frame")
+        .without(POLICY, "nothing is denied"),
+    unset("openProperties", Properties, "Extra properties for the router's open frame"),
+    told("failoverUrls", Text, "Alternative URLs advertised by the peer").or(&["failoverList"]),
+    told("connectionStatus", Text, "State of the connection"),
+    told("connectionMsg", Text, "Latest status or error message"),
 ];
 
 const LOG: &[Attribute] = &[
-    unset("module", MODULES, "The part of the router that it is about; DEFAULT for those that don't say").required(),
-    unset("enable", Text, "Levels that are written: trace, debug, info, notice, warning, error, critical; with + and all above; none, default").updated(),
-    unset("includeTimestamp", Boolean, "Each line begins with its time").or(&["timestamp"]).updated(),
-    unset("includeSource", Boolean, "Each line ends with its place in the source").or(&["source"]).updated(),
+    unset("module", MODULES, "Log module; DEFAULT applies to modules without their own setting").required(),
+    unset("enable", Text, "Levels to log: trace, debug, info, notice, warning, error, critical, none or default; + adds all higher levels").updated(),
+    unset("includeTimestamp", Boolean, "Start each line with the time").or(&["timestamp"]).updated(),
+    unset("includeSource", Boolean, "End each line with the source location").or(&["source"]).updated(),
     unset("outputFile", Text, "A file, stdout, stderr or syslog").or(&["output"]).updated(),
 ];
 
 const ADDRESS: &[Attribute] = &[
     unset("prefix", Text, "Addresses that begin with these tokens"),
-    unset("pattern", Text, "Addresses whose tokens match: * any one, # any number"),
+    unset("pattern", Text, "Address pattern: * matches one token, # zero or more"),
     attribute("distribution", DISTRIBUTION, "balanced", "How consumers are chosen"),
     attribute("waypoint", Boolean, "no", "Messages go through a broker's queue on their way")
         .without(WAYPOINTS, "messages go straight on"),
@@ -343,39 +335,39 @@ const ADDRESS: &[Attribute] = &[
     unset("priority", PHASE, "Priority of its messages on links between routers"),
     attribute("enableFallback", Boolean, "no", "Messages without a consumer go to a fallback")
         .without("fallback", "there is no fallback"),
-    unset("flowControl", FLOW_CONTROL, "As the router's, for this address"),
-    unset("creditSlack", CREDIT_SLACK, "As the router's, for this address"),
-    unset("alertCountUp", Quantity(1000), "Messages waiting and unsettled: an event on reaching them"),
-    unset("alertCountDown", Quantity(1000), "An event on coming down to them again; half of alertCountUp"),
-    unset("alertSizeUp", Quantity(1024), "Bytes waiting and unsettled: an event on reaching them"),
-    unset("alertSizeDown", Quantity(1024), "An event on coming down to them again; half of alertSizeUp"),
+    unset("flowControl", FLOW_CONTROL, "Overrides the router's flowControl"),
+    unset("creditSlack", CREDIT_SLACK, "Overrides the router's creditSlack"),
+    unset("alertCountUp", Quantity(1000), "Raise an alert when the depth reaches this many messages"),
+    unset("alertCountDown", Quantity(1000), "Clear the alert at this depth; defaults to half of alertCountUp"),
+    unset("alertSizeUp", Quantity(1024), "Raise an alert when the depth reaches this many bytes"),
+    unset("alertSizeDown", Quantity(1024), "Clear the alert at this depth; defaults to half of alertSizeUp"),
 ];
 
 const LINK_ROUTE: &[Attribute] = &[
     unset("prefix", Text, "Addresses that begin with these tokens"),
-    unset("pattern", Text, "Addresses whose tokens match: * any one, # any number"),
-    unset("addExternalPrefix", Text, "Put in front of the address on its way to the container"),
-    unset("delExternalPrefix", Text, "Taken off the address on its way to the container"),
+    unset("pattern", Text, "Address pattern: * matches one token, # zero or more"),
+    unset("addExternalPrefix", Text, "Prefix added to the address sent to the container"),
+    unset("delExternalPrefix", Text, "Prefix removed from the address sent to the container"),
     unset("containerId", Text, "The container whose links are routed"),
     unset("connection", Text, "Name of the connector or listener whose links are routed"),
     attribute("distribution", Choice(&["linkBalanced"]), "linkBalanced", "How containers are chosen"),
     unset("direction", DIRECTION, "in for senders, out for receivers, as the router sees them").or(&["dir"]).required(),
-    told("operStatus", Choice(&["inactive", "active"]), "Whether a container is there"),
+    told("operStatus", Choice(&["inactive", "active"]), "Whether the container is connected"),
 ];
 
 const AUTO_LINK: &[Attribute] = &[
     unset("address", Text, "The address whose messages the link carries").or(&["addr"]).required(),
     unset("direction", DIRECTION, "in from the container, out to it").or(&["dir"]).required(),
-    unset("phase", PHASE, "The address's phase; 1 for in, 0 for out where it is absent"),
+    unset("phase", PHASE, "Address phase; defaults to 1 for in and 0 for out"),
     unset("containerId", Text, "The container that the link goes to"),
-    unset("connection", Text, "Name of the connector or listener that it goes over"),
-    unset("externalAddress", Text, "What the address is called in the container").or(&["externalAddr"]),
-    attribute("fallback", Boolean, "no", "It is the fallback of the address"),
+    unset("connection", Text, "Name of the connector or listener to attach over"),
+    unset("externalAddress", Text, "Name of the node in the container").or(&["externalAddr"]),
+    attribute("fallback", Boolean, "no", "Use the link as the address's fallback destination"),
     told("linkRef", Text, "Identity of the link, while there is one"),
     told(
         "operStatus",
         Choice(&["inactive", "attaching", "failed", "active", "quiescing", "idle"]),
-        "How far the link is",
+        "State of the link",
     ),
     told("lastError", Text, "Why the last attempt failed"),
 ];
@@ -402,55 +394,55 @@ const BINDING: &[Attribute] = &[
 ];
 
 const CONNECTION_LINK_ROUTE: &[Attribute] = &[
-    unset("pattern", Text, "Addresses whose links are routed over the connection that asks").required(),
+    unset("pattern", Text, "Address pattern: * matches one token, # zero or more").required(),
     unset("direction", DIRECTION, "in for senders, out for receivers, as the router sees them").required(),
     told("containerId", Text, "The container at the other end of the connection"),
 ];
 
 const POLICY_ATTRIBUTES: &[Attribute] = &[
-    attribute("maxConnections", Integer(0, 65_535), "65535", "Clients' connections at the same time"),
-    attribute("maxMessageSize", ANY_U63, "0", "Largest message from a client, in bytes; 0: any"),
-    attribute("enableVhostPolicy", Boolean, "no", "The vhosts' limits hold"),
+    attribute("maxConnections", Integer(0, 65_535), "65535", "Maximum concurrent client connections"),
+    attribute("maxMessageSize", ANY_U63, "0", "Maximum message size in bytes; 0 for no limit"),
+    attribute("enableVhostPolicy", Boolean, "no", "Enforce vhost policies"),
     attribute("enableVhostNamePatterns", Boolean, "no", "Names of vhosts are patterns"),
-    attribute("policyDir", Path, "", "A directory whose .json files have vhosts"),
-    attribute("defaultVhost", Text, "$default", "The vhost of clients whose own isn't known"),
+    attribute("policyDir", Path, "", "Directory of .json files that define vhosts"),
+    attribute("defaultVhost", Text, "$default", "Vhost for clients that match no other"),
     told("connectionsProcessed", ANY_U63, "Connections so far"),
     told("connectionsDenied", ANY_U63, "Connections that were denied"),
     told("connectionsCurrent", ANY_U63, "Connections at present"),
     told("linksDenied", ANY_U63, "Links that were denied"),
     told("maxMessageSizeDenied", ANY_U63, "Messages that were too large"),
-    told("totalDenials", ANY_U63, "All that was denied"),
+    told("totalDenials", ANY_U63, "Total number of denials"),
 ];
 
 const VHOST: &[Attribute] = &[
-    unset("hostname", Text, "The host name of clients' opens that it is for").or(&["id"]).required(),
-    unset("aliases", Items, "Other names of it").updated(),
-    attribute("maxConnections", Integer(0, 65_535), "65535", "Connections at the same time").updated(),
-    unset("maxMessageSize", ANY_U63, "Largest message, in bytes; 0: any").updated(),
-    attribute("maxConnectionsPerUser", Integer(0, 65_535), "65535", "Connections of a user").updated(),
-    attribute("maxConnectionsPerHost", Integer(0, 65_535), "65535", "Connections from a host").updated(),
-    attribute("allowUnknownUser", Boolean, "no", "Users of no group may connect, as the group $default").updated(),
+    unset("hostname", Text, "Host name that clients send in the open frame").or(&["id"]).required(),
+    unset("aliases", Items, "Other host names of this vhost").updated(),
+    attribute("maxConnections", Integer(0, 65_535), "65535", "Maximum concurrent connections").updated(),
+    unset("maxMessageSize", ANY_U63, "Maximum message size in bytes; 0 for no limit").updated(),
+    attribute("maxConnectionsPerUser", Integer(0, 65_535), "65535", "Maximum connections per user").updated(),
+    attribute("maxConnectionsPerHost", Integer(0, 65_535), "65535", "Maximum connections per remote host").updated(),
+    attribute("allowUnknownUser", Boolean, "no", "Assign users who are in no group to the group $default").updated(),
     unset("groups", Map, "Groups of users and what each may do").updated(),
 ];
 
 const GROUP: &[Attribute] = &[
     unset("users", Items, "Names of the users, * for all").required(),
     unset("remoteHosts", Items, "Hosts that they may connect from: names, addresses, ranges, * for all").required(),
-    unset("maxConnectionsPerUser", Integer(0, 65_535), "Connections of a user"),
-    unset("maxConnectionsPerHost", Integer(0, 65_535), "Connections from a host"),
-    unset("maxMessageSize", ANY_U63, "Largest message, in bytes; 0: any"),
+    unset("maxConnectionsPerUser", Integer(0, 65_535), "Maximum connections per user"),
+    unset("maxConnectionsPerHost", Integer(0, 65_535), "Maximum connections per remote host"),
+    unset("maxMessageSize", ANY_U63, "Maximum message size in bytes; 0 for no limit"),
     unset("maxFrameSize", ANY_U32, "Largest frame, in bytes"),
     unset("maxSessionWindow", ANY_U32, "Incoming window of a session, in bytes"),
-    unset("maxSessions", ANY_U32, "Sessions of a connection"),
-    attribute("maxSenders", ANY_U32, "2147483647", "Senders of a connection"),
-    attribute("maxReceivers", ANY_U32, "2147483647", "Receivers of a connection"),
-    attribute("allowDynamicSource", Boolean, "no", "Receivers with an address that the router makes"),
-    attribute("allowAnonymousSender", Boolean, "no", "Senders without an address"),
-    attribute("allowUserIdProxy", Boolean, "no", "Messages with another's user id"),
-    attribute("allowWaypointLinks", Boolean, "yes", "Links of waypoints"),
-    attribute("allowDynamicLinkRoutes", Boolean, "yes", "Link routes of the connection's own"),
-    attribute("allowAdminStatusUpdate", Boolean, "yes", "Closing connections by management"),
-    attribute("allowFallbackLinks", Boolean, "yes", "Links of a fallback"),
+    unset("maxSessions", ANY_U32, "Maximum sessions per connection"),
+    attribute("maxSenders", ANY_U32, "2147483647", "Maximum senders per connection"),
+    attribute("maxReceivers", ANY_U32, "2147483647", "Maximum receivers per connection"),
+    attribute("allowDynamicSource", Boolean, "no", "Allow receivers with a dynamic address"),
+    attribute("allowAnonymousSender", Boolean, "no", "Allow senders without a target address"),
+    attribute("allowUserIdProxy", Boolean, "no", "Allow messages with another user's user-id"),
+    attribute("allowWaypointLinks", Boolean, "yes", "Allow waypoint links"),
+    attribute("allowDynamicLinkRoutes", Boolean, "yes", "Allow connection-scoped link routes"),
+    attribute("allowAdminStatusUpdate", Boolean, "yes", "Allow closing connections through management"),
+    attribute("allowFallbackLinks", Boolean, "yes", "Allow fallback links"),
     unset("sources", Items, "Addresses that may be received from: names, names that end in *"),
     unset("targets", Items, "Addresses that may be sent to: names, names that end in *"),
     unset("sourcePattern", Items, "Patterns of addresses that may be received from"),
@@ -505,7 +497,7 @@ const fn foreign(name: &'static str) -> Entity {
 /// All entities that can be configured. One without attributes takes any: it is refused as a whole, and management doesn't
 /// have it.
 pub const ENTITIES: &[Entity] = &[
-    entity("router", &[], ROUTER, "The router as a whole").single(),
+    entity("router", &[], ROUTER, "Router-wide settings").single(),
     entity(
         "sslProfile",
         &[Create, Delete],
@@ -513,14 +505,14 @@ pub const ENTITIES: &[Entity] = &[
         "Certificates and settings of TLS, for listeners and connectors",
     )
     .unserved(TLS, "it is left out"),
-    entity("authServicePlugin", &[Create, Delete], AUTH_SERVICE_PLUGIN, "A service that proves who users are")
+    entity("authServicePlugin", &[Create, Delete], AUTH_SERVICE_PLUGIN, "A remote authentication service")
         .unserved(SASL, "it is left out"),
     entity("listener", &[Create, Delete], LISTENER, "A port on which connections are accepted"),
-    entity("connector", &[Create, Delete], CONNECTOR, "A connection that the router makes and keeps"),
-    entity("log", &[Update], LOG, "What is logged of a part of the router, and where"),
-    entity("address", &[Create, Delete], ADDRESS, "How messages to some addresses are treated")
+    entity("connector", &[Create, Delete], CONNECTOR, "An outgoing connection that the router keeps open"),
+    entity("log", &[Update], LOG, "Levels and output of a log module"),
+    entity("address", &[Create, Delete], ADDRESS, "Settings for addresses that match a prefix or pattern")
         .of_type("router.config.address"),
-    entity("linkRoute", &[Create, Delete], LINK_ROUTE, "Addresses whose links go to a container as a whole")
+    entity("linkRoute", &[Create, Delete], LINK_ROUTE, "Addresses whose links are routed to a container")
         .of_type("router.config.linkRoute")
         .unserved("link routes", "its links aren't routed"),
     entity("autoLink", &[Create, Delete], AUTO_LINK, "A link that the router attaches to a container by itself")
@@ -541,12 +533,10 @@ pub const ENTITIES: &[Entity] = &[
     .of_type("router.connection.linkRoute")
     .not_in_files()
     .unserved("link routes", "its links aren't routed"),
-    entity("policy", &[], POLICY_ATTRIBUTES, "Limits of what clients may do")
-        .single()
+    entity("policy", &[], POLICY_ATTRIBUTES, "Global policy settings").single().unserved(POLICY, "nothing is denied"),
+    entity("vhost", &[Create, Update, Delete], VHOST, "Policy for a virtual host")
         .unserved(POLICY, "nothing is denied"),
-    entity("vhost", &[Create, Update, Delete], VHOST, "What the clients of a host name may do")
-        .unserved(POLICY, "nothing is denied"),
-    entity("vhostUserGroupSettings", &[], GROUP, "What a group of a vhost's users may do")
+    entity("vhostUserGroupSettings", &[], GROUP, "Policy for a user group of a vhost")
         .not_in_files()
         .unserved(POLICY, "nothing is denied"),
     foreign("tcpListener"),
