@@ -116,7 +116,7 @@ fn code(text: &str) -> String {
 /// Room to rooms that it may use, as ARCHITECTURE.md has them.
 fn table() -> BTreeMap<String, BTreeSet<String>> {
     let text = std::fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
-    let section = text.split("## The rooms").nth(1).unwrap().split("\n## ").next().unwrap();
+    let section = text.split("## Modules").nth(1).unwrap().split("\n## ").next().unwrap();
     let names = |cell: &str| -> BTreeSet<String> { cell.split('`').skip(1).step_by(2).map(str::to_string).collect() };
     let rows = section.lines().filter(|line| line.starts_with("| `"));
     rows.map(|row| {
