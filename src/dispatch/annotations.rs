@@ -4,7 +4,7 @@
 //! They are dealt with where a connection lives, so nothing of them is known between. Where all listeners take them off both
 //! ways, as they do by default, a message costs one look at its first bytes; only one that has annotations is looked into.
 
-use super::anonymous::{Held, PROPERTIES_BYTES_MAX};
+use super::anonymous::Held;
 use super::{find, Dispatch};
 use crate::engine::{self, Engine};
 use crate::ids::{ConnectionId, LinkHandle, LinkId};
@@ -14,8 +14,8 @@ use crate::time::Time;
 use crate::wire::annotations::{Place, RouterAnnotations};
 use crate::wire::WireError;
 
-/// What is longer counts as the body does: it passes as it is.
-const SECTION_BYTES_MAX: usize = PROPERTIES_BYTES_MAX;
+/// The capacity that the scratch buffers keep after a large section.
+const SCRATCH_BYTES_MAX: usize = 64 * 1024;
 
 pub(super) struct Annotations {
     /// Some listener doesn't take them off both ways.
@@ -58,10 +58,17 @@ impl Dispatch {
         more: bool,
         now: Time,
     ) -> u64 {
-        match self.take_annotations(id, &mut held, more) {
+        let verdict = self.take_annotations(id, &mut held, more);
+        for scratch in [&mut self.annotations.value, &mut self.annotations.section] {
+            scratch.clear();
+            scratch.shrink_to(SCRATCH_BYTES_MAX);
+        }
+        match verdict {
             Verdict::Wait if self.may_hold(id, held.payload.len()) => self.hold(id, link.0, held),
             Verdict::Refuse(why) => return self.refuse(id, link, held, more, why, now),
-            Verdict::Pass | Verdict::Wait => return self.route(id, link, held, more, now),
+            // Passing it on unread would let a client forge router annotations.
+            Verdict::Wait => return self.refuse(id, link, held, more, "message annotations are too large", now),
+            Verdict::Pass => return self.route(id, link, held, more, now),
         }
         1
     }
@@ -70,11 +77,11 @@ impl Dispatch {
     fn take_annotations(&mut self, id: ConnectionId, held: &mut Held, more: bool) -> Verdict {
         let place = match Place::find(&held.payload, !more) {
             Ok(place) => place,
-            Err(WireError::Truncated) if more && held.payload.len() < PROPERTIES_BYTES_MAX => return Verdict::Wait,
+            Err(WireError::Truncated) if more => return Verdict::Wait,
             Err(_) => return Verdict::Pass,
         };
         let Some(peer) = find(&mut self.peers, id) else { return Verdict::Pass };
-        if place.section.is_none_or(|section| section.value.len() > SECTION_BYTES_MAX) {
+        if place.section.is_none() {
             return Verdict::Pass;
         }
         let Annotations { value, section, .. } = &mut self.annotations;
@@ -136,7 +143,7 @@ impl Annotations {
         let strip = to.settings().strip_outgoing;
         let Ok(place) = Place::find(&*payload, complete) else { return 0 };
         let length = place.section.map_or(0, |section| section.value.len());
-        if payload.is_empty() || length > SECTION_BYTES_MAX {
+        if payload.is_empty() {
             return 0;
         }
         let value = place.value(payload, &mut self.value);

@@ -11,7 +11,7 @@ use crate::wire::annotations::{Place, RouterAnnotations};
 use crate::wire::{message, WireError};
 
 /// A message's properties end within this many bytes, or it counts as having none: what is held for them is bounded.
-pub(super) const PROPERTIES_BYTES_MAX: usize = 64 * 1024;
+pub(super) const PROPERTIES_BYTES_MAX: usize = HELD_BYTES_MAX;
 
 /// What a connection's links hold together at most, for messages whose properties have not arrived; more of them count as
 /// having none.
@@ -293,11 +293,11 @@ mod tests {
 
     #[test]
     fn a_message_that_asks_for_a_look_at_each_byte_gets_few() {
-        let sections = || b"\x00\x53\x70\x45".iter().copied().cycle().take(PROPERTIES_BYTES_MAX - 1);
-        let nested = || std::iter::repeat_n(0, PROPERTIES_BYTES_MAX - 1);
+        let sections = || b"\x00\x53\x70\x45".iter().copied().cycle().take(LOOKED_BYTES_FREE);
+        let nested = || std::iter::repeat_n(0, LOOKED_BYTES_FREE);
         for at in [looks(sections()), looks(b"\x00\x53\x70".iter().copied().chain(nested()))] {
             let spent = at.iter().sum::<usize>();
-            assert!(spent < (LOOKED_TIMES_MAX + 2) * PROPERTIES_BYTES_MAX + LOOKED_BYTES_FREE, "{spent}");
+            assert!(spent < (LOOKED_TIMES_MAX + 3) * LOOKED_BYTES_FREE, "{spent}");
         }
     }
 

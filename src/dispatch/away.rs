@@ -66,6 +66,7 @@ enum Waiting {
     SendMore { delivery: DeliveryId, complete: bool, payload: Payload },
     SendAbort { delivery: DeliveryId },
     Drained { round: u32 },
+    Settle { delivery: DeliveryId, state: Option<State> },
 }
 
 #[derive(Clone, Copy)]
@@ -578,6 +579,19 @@ impl Dispatch {
         self.advance(id, link);
     }
 
+    /// Forwards a sender's disposition for a delivery that may still be queued here.
+    pub(super) fn dispose_queued(&mut self, port: Port, delivery: DeliveryId, state: Option<State>, settled: bool) {
+        let Some(receiver) = find(&mut self.peers, port.connection).and_then(|peer| peer.receiver(port.link)) else {
+            return;
+        };
+        let is_it = |waiting: &Waiting| matches!(waiting, Waiting::Send { delivery: id, .. } if *id == delivery);
+        if let Some(position) = receiver.waiting.iter().position(is_it).filter(|_| settled) {
+            receiver.waiting.insert(position + 1, Waiting::Settle { delivery, state });
+        } else if let Some(engine) = self.engine(port.connection) {
+            engine.dispose_sent(port.link, delivery, state, settled);
+        }
+    }
+
     /// Of several in a row the last one answers.
     fn enqueue_drained(&mut self, id: ConnectionId, link: LinkHandle, round: u32) {
         let receiver = find(&mut self.peers, id).and_then(|peer| peer.receiver(link));
@@ -618,7 +632,7 @@ impl Dispatch {
             let Some(receiver) = peer.away.as_mut().and_then(|away| away.receivers.get_mut(&link)) else { return };
             let is_next = |waiting: &Waiting| match waiting {
                 Waiting::Send { .. } | Waiting::Drained { .. } => receiver.under_way.is_none(),
-                Waiting::SendMore { .. } | Waiting::SendAbort { .. } => true,
+                Waiting::SendMore { .. } | Waiting::SendAbort { .. } | Waiting::Settle { .. } => true,
             };
             if !receiver.waiting.front().is_some_and(is_next) {
                 return;
@@ -655,6 +669,7 @@ impl Dispatch {
                         self.outbox.push(delivery.shard(), Note::PayloadSent { delivery, bytes: 0, complete: true });
                     }
                 }
+                Some(Waiting::Settle { delivery, state }) => engine.dispose_sent(link, delivery, state, true),
                 // The answer to an earlier flow answers no later one.
                 Some(Waiting::Drained { round }) if round == receiver.round => engine.drained(link),
                 Some(Waiting::Drained { .. }) | None => {}

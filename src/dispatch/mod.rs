@@ -38,6 +38,7 @@ mod report;
 mod requests;
 mod rows;
 mod service;
+mod settlement;
 mod shares;
 mod trace;
 
@@ -330,7 +331,7 @@ impl Dispatch {
                 if delivery.is_elsewhere() {
                     return self.sender_disposition_elsewhere(id, delivery, wire, state, settled);
                 }
-                self.router.sender_disposition(delivery, state, settled, now)
+                self.sender_disposition(delivery, state, settled, now)
             }
             // Of a delivery that routing is done with.
             Event::SenderDisposition { token: None, .. } => {}
@@ -338,7 +339,7 @@ impl Dispatch {
                 Some(delivery) if delivery.is_elsewhere() => {
                     return self.more_elsewhere(id, delivery, wire, &payload, !more, settled);
                 }
-                Some(delivery) => self.router.delivery_more(delivery, payload, !more, settled, now),
+                Some(delivery) => self.delivery_more(delivery, payload, !more, settled, now),
                 None => self.held_more(id, link, wire, payload, more, settled, now),
             },
             Event::TransferAborted { link, wire, token } => match token {

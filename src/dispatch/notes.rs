@@ -49,7 +49,11 @@ impl Dispatch {
     }
 
     fn handle_message(&mut self, _from: ShardId, message: Message, _bytes: &mut Bytes<'_>, _now: Time) {
-        match message {}
+        match message {
+            Message::DisposeSent { port, delivery, state, settled } => {
+                self.dispose_queued(port, delivery, state, settled)
+            }
+        }
     }
 
     fn handle_note(&mut self, from: ShardId, note: Note, bytes: &mut Bytes<'_>, now: Time) {

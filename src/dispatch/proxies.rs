@@ -172,6 +172,11 @@ impl Proxy {
         self.number
     }
 
+    /// The connection's shard and its id there, unless it is still moving.
+    pub fn origin(&self) -> Option<(ShardId, ConnectionId)> {
+        Some((self.home, self.connection?))
+    }
+
     pub fn add_link(&mut self, handle: LinkHandle, link: ProxyLink) {
         self.links.insert(handle, link);
     }
@@ -326,7 +331,7 @@ impl Dispatch {
                 self.router.delivery_refused(link, arrival, rejected("amqp:invalid-field", why), now);
             }
             Happened::DeliveryMore { wire, complete, settled, .. } => match self.router.last_arrived_as(link, wire) {
-                Some(delivery) => self.router.delivery_more(delivery, payload.payload, complete, settled, now),
+                Some(delivery) => self.delivery_more(delivery, payload.payload, complete, settled, now),
                 None => {
                     let (connection, session, bytes) = (port.connection, wire.session, payload.payload.len());
                     self.outbox.push(home, Note::PayloadReleased { connection, session, bytes });
@@ -339,7 +344,7 @@ impl Dispatch {
             }
             Happened::SenderDisposition { wire, state, settled } => {
                 if let Some(delivery) = self.arrived_as(home, port, link, wire) {
-                    self.router.sender_disposition(delivery, state, settled, now);
+                    self.sender_disposition(delivery, state, settled, now);
                 }
             }
             Happened::SenderDrained { returned } => self.router.sender_drained(link, returned, now),

@@ -200,6 +200,20 @@ impl Engine {
         }
     }
 
+    /// Removes the source options that a router does not apply from the peer's attach, so that `accept_link` does not
+    /// confirm them (section 3.5.3). Returns whether the peer asked for a filter.
+    pub(crate) fn decline_source_options(&mut self, link: LinkHandle) -> bool {
+        let link = self.links.get_mut(link).filter(|link| link.direction == Direction::Outgoing);
+        let Some(asked) = link.and_then(|link| link.asked.as_deref_mut()) else { return false };
+        let Some(source) = asked.source() else { return false };
+        let applied = Source { filter: None, default_outcome: None, distribution_mode: None, ..source };
+        let has_filter = source.filter.is_some_and(|filter| Map::parse(filter).is_ok_and(|map| map.count > 0));
+        if applied != source {
+            asked.source = encoded(|out| applied.encode(out));
+        }
+        has_filter
+    }
+
     /// Ends a session and its links without an error.
     pub(crate) fn close_session(&mut self, session: SessionNumber) {
         self.end_session(session.0, None);

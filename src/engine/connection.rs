@@ -316,7 +316,7 @@ impl Engine {
     /// peer doesn't read its output) and enough of it is here. Look again after each command and transmit.
     pub fn wants_input(&self) -> bool {
         let rests = self.phase == Phase::SaslRest || self.is_input_resting();
-        !(rests && self.input.len() >= INPUT_REST_BYTES)
+        !(rests && self.input.len() >= INPUT_REST_BYTES || self.is_reading_paused())
     }
 
     /// Whether `poll_event` may have something to give without new input: call it again after `poll_transmit`.

@@ -262,7 +262,7 @@ impl Cursor {
 impl Engine {
     /// Tells the sender of an incoming delivery its state. One that the sender settled already hears nothing.
     #[inline]
-    pub fn dispose_incoming(&mut self, wire: WireDelivery, state: Option<State>, settled: bool) {
+    pub fn dispose_incoming(&mut self, wire: WireDelivery, state: Option<State>, mut settled: bool) {
         let channel = wire.session.0;
         let Some(Some(session)) = self.sessions.get_mut(usize::from(channel)) else { return };
         let entry =
@@ -273,6 +273,11 @@ impl Engine {
             // Of a delivery that still arrives the entry serves until its last frame: routing counts on hearing that.
             Some(link) if settled && link.is_arriving(wire.delivery_id) => {
                 session.incoming.insert(wire.delivery_id, Incoming { settled: true, ..entry });
+            }
+            // Section 2.8.3: the driver is done with it, but it stays unsettled until the sender settles.
+            Some(link) if settled && link.settles_second && !is_passing(&state) => {
+                session.incoming.insert(wire.delivery_id, Incoming { token: None, ..entry });
+                settled = false;
             }
             Some(link) => link.unsettled -= u32::from(settled),
             None => {
@@ -321,7 +326,8 @@ impl Engine {
         let mut settled = ByLink::default();
         let ids = items.iter().map(|item| item.sender_id);
         let count = session.incoming.remove_run(ids, |id, entry| {
-            let waits = settled.meets(entry.link, links, stale, |link| link.partial.is_none()) && !entry.settled;
+            let waits = settled.meets(entry.link, links, stale, |link| link.partial.is_none() && !link.settles_second)
+                && !entry.settled;
             let usual = waits && gathered.ranges.len() < RANGES_MAX;
             if usual {
                 settled.count += 1;

@@ -34,6 +34,7 @@ impl Engine {
             return Err(Violation::session(channel, fault::WINDOW_VIOLATION, "transfer beyond the session's window"));
         }
         session.incoming_window -= 1;
+        session.demand.observe(1, payload.len());
         session.next_incoming_id = session.next_incoming_id.wrapping_add(1);
         if session.is_incoming_window_low() {
             Self::mark_dirty(&mut self.dirty, channel, session);

@@ -61,6 +61,10 @@ pub(super) struct Link<S = Box<Sending>> {
     pub credit: u32,
     /// Incoming: the part of it that no flow has told.
     pub credit_untold: u32,
+    /// Incoming: the credit that its session's `Demand` counts for it.
+    pub credit_counted: u32,
+    /// Incoming: we confirmed rcv-settle-mode `second`, so outcomes go out unsettled and the sender settles.
+    pub settles_second: bool,
     /// Outgoing: the delivery-count up to which the receiver gave credit.
     pub limit: u32,
     /// Outgoing: the receiver sent a flow, so `limit` means something.
@@ -119,6 +123,8 @@ impl Link {
             delivery_count: settings.initial_serial,
             credit: 0,
             credit_untold: 0,
+            credit_counted: 0,
+            settles_second: false,
             limit: settings.initial_serial,
             flow_seen: false,
             max_message_size: match direction {
@@ -283,6 +289,7 @@ impl Engine {
     /// Accepts an attach. `token` is handed back by `link_token` and `LinkEnded`.
     pub fn accept_link(&mut self, link: LinkHandle, token: LinkId, answer: LinkAnswer<'_>) {
         let Some(state) = self.links.get_mut(link).filter(|link| link.state == LinkState::Announced) else { return };
+        state.settles_second = answer.receiver_settle_mode == ReceiverSettleMode::Second;
         let asked = state.asked.take().unwrap_or_default();
         let mut fields = AttachFields {
             sender_settle_mode: answer.sender_settle_mode,
@@ -382,10 +389,10 @@ impl Engine {
         state.asked = None;
         let channel = state.channel;
         let (sending, waits) = (state.sending.take(), std::mem::take(&mut state.waits));
-        if state.partial.take().is_some() {
-            if let Some(Some(session)) = self.sessions.get_mut(usize::from(channel)) {
-                session.arriving = session.arriving.saturating_sub(1);
-            }
+        let was_arriving = state.partial.take().is_some();
+        if let Some(Some(session)) = self.sessions.get_mut(usize::from(channel)) {
+            session.arriving = session.arriving.saturating_sub(was_arriving.into());
+            session.demand.replace_credit(&mut state.credit_counted, 0);
         }
         if let Some(event) = sending.as_ref().and_then(|sending| sending.last_word(link)) {
             self.due.queue.push_back(Queued::Event(event));

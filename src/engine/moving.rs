@@ -59,7 +59,7 @@ impl<S> Link<S> {
             state, direction, token, channel, local_handle, remote_handle, name, flow_due, flow_pressing, ..
         } = self;
         let Link { drain, unsettled, delivery_count, credit, credit_untold, limit, flow_seen, .. } = self;
-        let Link { max_message_size, partial, asked, .. } = self;
+        let Link { max_message_size, partial, asked, credit_counted, settles_second, .. } = self;
         Link {
             state,
             direction,
@@ -76,6 +76,8 @@ impl<S> Link<S> {
             delivery_count,
             credit,
             credit_untold,
+            credit_counted,
+            settles_second,
             limit,
             flow_seen,
             max_message_size,

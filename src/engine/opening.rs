@@ -192,6 +192,9 @@ impl Engine {
 impl Engine {
     /// The time of `poll_timeout` came.
     pub fn handle_timeout(&mut self, now: Time) {
+        if self.is_reading_paused() {
+            self.held.paused_at = now;
+        }
         self.now = now;
         self.input.shrink();
         if self.is_closed() {
@@ -200,6 +203,9 @@ impl Engine {
         if self.handshake_deadline().is_some_and(|deadline| now >= deadline) {
             let time = self.settings.handshake_timeout.as_millis();
             let why = format!("the connection wasn't opened within {time} ms");
+            self.close(Some(&Fault::connection(fault::RESOURCE_LIMIT_EXCEEDED, why)));
+        } else if self.is_pause_deadlocked() {
+            let why = "the router has no memory left for this connection's messages";
             self.close(Some(&Fault::connection(fault::RESOURCE_LIMIT_EXCEEDED, why)));
         } else if self.silence_deadline().is_some_and(|deadline| now >= deadline) {
             let waited = self.settings.idle_timeout.as_millis();
@@ -218,7 +224,7 @@ impl Engine {
         if self.is_closed() {
             return None;
         }
-        earliest([self.handshake_deadline(), self.silence_deadline(), self.heartbeat_deadline()])
+        earliest([self.handshake_deadline(), self.silence_deadline(), self.heartbeat_deadline(), self.pause_deadline()])
     }
 
     /// When a peer that hasn't opened is closed, however much it says.
@@ -230,7 +236,7 @@ impl Engine {
     /// When a peer that says nothing is closed.
     fn silence_deadline(&self) -> Option<Time> {
         let timeout = self.settings.idle_timeout;
-        (!timeout.is_zero()).then(|| self.last_input + timeout)
+        (!timeout.is_zero()).then(|| self.last_input.max(self.held.paused_at) + timeout)
     }
 
     fn heartbeat_deadline(&self) -> Option<Time> {

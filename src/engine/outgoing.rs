@@ -10,6 +10,7 @@ use super::session::{Outgoing, Session};
 use super::*;
 use crate::ids::{DeliveryId, LinkHandle, SessionNumber};
 use crate::limits::COPY_BYTES_MAX;
+use crate::outcome::State;
 use crate::payload::{Payload, Range};
 use crate::run::Arrived;
 use crate::sabotage::Sabotage;
@@ -45,6 +46,8 @@ pub(super) struct Sending {
     unreported: usize,
     /// In the engine's list of links with something to report.
     report_due: bool,
+    /// The state to settle it with after its last frame.
+    pub settlement: Option<Option<State>>,
 }
 
 /// Why no further frame of a delivery is written.
@@ -58,6 +61,10 @@ enum Pause {
 }
 
 impl Sending {
+    pub(super) fn is_unfinished(&self, delivery: DeliveryId) -> bool {
+        self.delivery == delivery && !self.finished
+    }
+
     /// Not begun; begun, a delivery needs no more credit.
     pub(super) fn waits_for_credit(&self) -> bool {
         self.delivery_id.is_none() && self.has_more()
@@ -298,6 +305,7 @@ impl Engine {
             left,
             unreported: 0,
             report_due: false,
+            settlement: None,
         };
         if self.is_too_large(link, &sending) {
             sending.refuse();
@@ -403,7 +411,12 @@ impl Engine {
         if tell && !std::mem::replace(&mut sending.report_due, true) {
             self.due.reports.push_back(link);
         }
+        let (delivery, finished) = (sending.delivery, sending.finished);
+        let settlement = sending.settlement.take_if(|_| finished);
         self.put_sending(link, sending);
+        if let Some(state) = settlement {
+            self.dispose_sent(link, delivery, state, true);
+        }
         if pause == Pause::NoRoom {
             self.wait_for_room(channel, Some(link));
         }

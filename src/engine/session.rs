@@ -4,8 +4,10 @@
 
 use super::connection::Engine;
 use super::disposition::Dispositions;
+use super::extension::Demand;
 use super::fault::{self, Violation};
 use super::link::remote_error;
+use super::lookup::OutgoingIndex;
 use super::numbers::Numbers;
 use super::table::Table;
 use super::unsettled::Unsettled;
@@ -80,6 +82,7 @@ pub(super) struct Session {
     pub window_bytes: usize,
     /// Frames that the router's account holds as promised to this session.
     pub promised: u32,
+    pub demand: Demand,
     /// `SessionFull` was told of the window as it is.
     pub full_told: bool,
     /// Payload bytes of it in the router.
@@ -98,6 +101,7 @@ pub(super) struct Session {
     pub next_delivery_id: u32,
     pub outgoing: Unsettled<Outgoing>,
     pub outgoing_stale: u32,
+    pub outgoing_index: OutgoingIndex,
 
     pub handles: Table<Slot>,
     /// Handles below it were attached once, as far as the peer counts from 0.
@@ -146,6 +150,7 @@ impl Session {
             incoming_window_low: 0,
             window_bytes,
             promised: 0,
+            demand: Demand::default(),
             full_told: false,
             held_bytes: 0,
             incoming: Unsettled::new(memory.clone()),
@@ -157,6 +162,7 @@ impl Session {
             next_delivery_id: initial_serial,
             outgoing: Unsettled::new(memory.clone()),
             outgoing_stale: 0,
+            outgoing_index: OutgoingIndex::default(),
             handles: Table::new(),
             handles_used: 0,
             detached: 0,

@@ -103,6 +103,12 @@ impl Settings {
         self.max_session_frames.map_or(by_bytes, |frames| frames.clamp(1, by_bytes))
     }
 
+    /// The widest window, in frames of any size.
+    #[inline]
+    pub(super) fn incoming_frames_max(&self) -> u32 {
+        self.max_session_frames.map_or(INCOMING_WINDOW_MAX, |frames| frames.min(INCOMING_WINDOW_MAX))
+    }
+
     /// A session's first window, in bytes: wide while little was promised, since there are clients that send a large message
     /// and close at once, which cuts off what the window didn't take. Thousands of sessions that never use theirs leave room
     /// for those that do.

@@ -14,20 +14,27 @@
 //!
 //! What a window promises is settled with the router's account when a window is told, not with each frame: in between the
 //! account has a little too much, never too little.
+//!
+//! `extension.rs` widens the window of an uncongested session beyond this reservation.
 
 use super::connection::Engine;
 use super::Settings;
 use crate::memory::Memory;
+use crate::time::Time;
 use std::sync::Arc;
 
 /// Payload of a connection that is in the router, and what may come.
 pub(super) struct Held {
     memory: Arc<Memory>,
     /// What a frame of a window counts as, and a session's full window.
-    frame_bytes: usize,
-    window_bytes_full: usize,
+    pub frame_bytes: usize,
+    pub window_bytes_full: usize,
     pub bytes: usize,
-    promised_bytes: usize,
+    pub promised_bytes: usize,
+    /// A session's window has exceeded its reservation at some time.
+    pub was_extended: bool,
+    /// When reading was last found paused. The peer's silence counts from then.
+    pub paused_at: Time,
     /// What its sessions and links count as.
     kept_bytes: usize,
     /// The most links at a time since there was none.
@@ -39,7 +46,17 @@ impl Held {
         let frame_bytes = settings.max_frame_size.max(1) as usize;
         let window_bytes_full = settings.incoming_window_full() as usize * frame_bytes;
         let memory = settings.memory.clone();
-        Held { memory, frame_bytes, window_bytes_full, bytes: 0, promised_bytes: 0, kept_bytes: 0, link_places: 0 }
+        Held {
+            memory,
+            frame_bytes,
+            window_bytes_full,
+            bytes: 0,
+            promised_bytes: 0,
+            was_extended: false,
+            paused_at: Time::ZERO,
+            kept_bytes: 0,
+            link_places: 0,
+        }
     }
 
     /// A session or a link is there, or a part of one.
@@ -95,6 +112,7 @@ impl super::session::Session {
 impl Engine {
     /// Opens a session's window as far as may be, and gives it; the peer is to be told.
     pub(super) fn widen_window(&mut self, channel: u16) -> u32 {
+        let sessions = self.sessions.len();
         let session = self.sessions.get_mut(usize::from(channel)).and_then(Option::as_deref_mut);
         let Some(session) = session.filter(|session| !session.end_sent) else { return 0 };
         let (settings, held) = (&*self.settings, &mut self.held);
@@ -124,12 +142,14 @@ impl Engine {
         held.promised_bytes = promised_bytes + granted as usize * frame_bytes;
         session.promised = outstanding + granted;
         let is_idle = session.held_bytes == 0 && by_unsettled > 0;
-        let window = session.promised.max(is_idle.into());
+        let extended = session.extended_window(target, held, sessions, settings).min(by_unsettled) as u32;
+        held.was_extended |= extended > session.promised;
+        let window = session.promised.max(extended).max(is_idle.into());
         if window > session.incoming_window {
             session.incoming_window = window;
             session.incoming_window_told = window;
             session.window_bytes = target_bytes;
-            session.incoming_window_low = target / 2;
+            session.incoming_window_low = target.max(window) / 2;
         }
         session.incoming_window
     }

@@ -2,5 +2,11 @@
 //!
 //! They travel in the same batches as notes and keep their order relative to them.
 
+use crate::ids::{DeliveryId, Port};
+use crate::outcome::State;
+
 #[derive(Debug)]
-pub(crate) enum Message {}
+pub(crate) enum Message {
+    /// From an address's owner: a sender's disposition for a delivery whose consumer has not sent one yet.
+    DisposeSent { port: Port, delivery: DeliveryId, state: Option<State>, settled: bool },
+}

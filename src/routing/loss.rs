@@ -227,7 +227,9 @@ impl Router {
                 self.rank_outcome(slot, Some(state));
             }
         } else if record.is(OPEN) {
-            self.tell_sender(slot, Some(state), true);
+            // An outcome that the consumer gave without settling stands.
+            let state = (!record.is(COUNTED)).then_some(state);
+            self.tell_sender(slot, state, true);
         } else if settled_there && !whole && !counted {
             self.count_dropped(slot);
         }

@@ -6,7 +6,8 @@ use crate::outcome::{State, StateKind};
 use crate::routing::address::Address;
 use crate::routing::delivery::{By, Kind, Slot, Stage};
 use crate::routing::delivery::{
-    COMPLETE, COUNTED, CREDIT, CUT, DEPTH, OPEN, OUT_SETTLED, OUT_WIRE, PASSED, SENDING, SENT_SETTLED, SETTLED,
+    COMPLETE, COUNTED, CREDIT, CUT, DEPTH, OPEN, OUT_SETTLED, OUT_WIRE, PASSED, PRESETTLED, SENDING, SENT_SETTLED,
+    SETTLED,
 };
 use crate::routing::link::End;
 use crate::routing::output::Output;
@@ -82,12 +83,8 @@ impl Router {
         } else if !record.is(OPEN) {
             // The sender has settled already, or is gone: there is nothing to wait for.
             self.tell_consumer(slot, None, true);
-        } else if self.waits_for_settlement(slot) {
-            self.tell_sender(slot, state, false);
         } else {
-            let kind = state.as_ref().map(State::without_fields);
-            self.tell_sender(slot, state, true);
-            self.tell_consumer(slot, kind, true);
+            self.tell_sender(slot, state, false);
         }
     }
 
@@ -187,13 +184,35 @@ impl Router {
             record.clear(OPEN);
             record.set(SETTLED);
         }
-        // A consumer that hasn't told its own state yet learns of it when it does: until then its delivery's
-        // number isn't known here.
+        // Until the consumer sends a disposition its delivery-id is unknown here: see `silent_consumers`.
         if record.kind == Kind::Single && record.stage == Stage::Assigned && record.is(OUT_WIRE) {
             self.tell_consumer(slot, state, settled);
         } else {
             self.review(slot);
         }
+    }
+
+    /// The consumers that a sender's disposition did not reach, each with the id of its delivery or multicast copy.
+    /// The driver forwards the disposition to them. Copies that still wait will go out settled.
+    pub(crate) fn silent_consumers(&mut self, id: DeliveryId, settled: bool) -> Vec<(Port, DeliveryId)> {
+        let Some(slot) = self.deliveries.slot(id) else { return Vec::new() };
+        let record = &self.deliveries[slot];
+        let slots = match record.kind {
+            _ if record.is(PRESETTLED) => Vec::new(),
+            Kind::Single if !record.is(OUT_WIRE) => vec![slot],
+            Kind::Message if settled => self.deliveries.list(By::Sender, &record.copies).collect(),
+            _ => Vec::new(),
+        };
+        self.steps += slots.len() as u64;
+        let silent = |slot: Slot| {
+            let record = &mut self.deliveries[slot];
+            if settled {
+                record.set(SETTLED);
+            }
+            let link = (record.stage == Stage::Assigned && !record.is(OUT_SETTLED)).then_some(record.out_link)?;
+            Some((self.port(link)?, self.deliveries.id(slot)))
+        };
+        slots.into_iter().filter_map(silent).collect()
     }
 
     /// The consumer of a delivery hears its state. `settled` ends its side.

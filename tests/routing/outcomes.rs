@@ -58,12 +58,14 @@ fn states_on_the_way_pass_and_end_nothing() {
 }
 
 #[test]
-fn an_unsettled_outcome_settles_both_sides_of_a_first_mode_sender() {
+fn an_unsettled_outcome_is_passed_on_unsettled() {
     let (mut bench, _, sender, _) = pair();
     bench.send(sender, 0, false, "x");
     bench.take();
     bench.dispose(0, Some(State::ACCEPTED), false);
-    assert_eq!(bench.take(), [told(0, StateKind::Accepted), Out::ToldConsumer(0, Some(StateKind::Accepted), true)]);
+    assert_eq!(bench.take(), [Out::Told(0, Some(StateKind::Accepted), false)]);
+    bench.accept(0);
+    assert_eq!(bench.take(), [told(0, StateKind::Accepted)]);
     assert_eq!(bench.router.deliveries_len(), 0);
 }
 
