@@ -14,6 +14,7 @@ use crate::time::Time;
 
 pub struct Address {
     pub class: Class,
+    pub phase: u8,
     pub rest: Box<str>,
     pub treatment: Treatment,
     pub attributes: AddressAttributes,
@@ -55,6 +56,7 @@ impl Address {
     pub fn new(name: Name<'_>, treatment: Treatment, attributes: AddressAttributes, credit: CreditSettings) -> Address {
         Address {
             class: name.class,
+            phase: name.phase,
             rest: name.rest.into(),
             treatment,
             attributes,
@@ -117,7 +119,7 @@ impl Address {
     }
 
     pub fn name(&self) -> Name<'_> {
-        Name { class: self.class, rest: &self.rest }
+        Name { class: self.class, phase: self.phase, rest: &self.rest }
     }
 
     /// Nobody refers to it any more.

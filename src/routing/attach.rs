@@ -134,10 +134,10 @@ impl Router {
             (Direction::Outgoing, Some(name)) if self.is_served(name) => {
                 Err(Fault::link("amqp:unauthorized-access", "only the router consumes from this address"))
             }
-            (Direction::Outgoing, Some(Name { class: Class::Local | Class::Router, .. })) => {
+            (Direction::Outgoing, Some(name)) if name.class != Class::Mobile => {
                 Err(Fault::link("amqp:not-found", "the address belongs to the router"))
             }
-            (Direction::Incoming, Some(Name { class: Class::Router, .. })) => {
+            (Direction::Incoming, Some(name)) if !matches!(name.class, Class::Mobile | Class::Local) => {
                 Err(Fault::link("qd:no-route-to-dest", "no route to the destination node"))
             }
             (Direction::Outgoing, Some(name)) if is_events(name) => {
@@ -184,9 +184,7 @@ fn find_or_make(
     let attributes = match name.class {
         Class::Mobile => settings.rules.find(name.rest).cloned().unwrap_or_default(),
         // One consumer, and no rule is for it.
-        Class::Local | Class::Router => {
-            AddressAttributes { treatment: Some(Treatment::Closest), ..AddressAttributes::default() }
-        }
+        _ => AddressAttributes { treatment: Some(Treatment::Closest), ..AddressAttributes::default() },
     };
     let treatment = attributes.treatment.unwrap_or(settings.default_treatment);
     if treatment == Treatment::Unavailable {

@@ -10,15 +10,61 @@ pub enum Class {
     Mobile,
     /// Known to this router only: `_local/x`, also written `_topo/0/<this router>/x`.
     Local,
-    /// The router's own or another router's (`_topo/…`, `_edge/…`): no client consumes there.
+    /// Another interior router, by its id: everything under `_topo/0/<id>/`.
     Router,
+    /// Another edge router, by its id: everything under `_edge/<id>/`.
+    EdgeRouter,
+    /// `_topo/0/all/x`: the routing protocol's addresses.
+    Topological,
+    /// Another area, by its name. There is never a route to one.
+    Area,
 }
+
+/// The phase of a fallback address as it appears in `x-opt-qd.phase`. Its key shows it as `F`.
+pub const FALLBACK_PHASE: u8 = b'F' - b'0';
 
 /// An address: its class, and the rest that tells it from others of its class.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Name<'a> {
     pub class: Class,
+    /// 0 to 9 or [`FALLBACK_PHASE`]. Always 0 unless the address is mobile.
+    pub phase: u8,
     pub rest: &'a str,
+}
+
+impl<'a> Name<'a> {
+    pub fn new(class: Class, rest: &'a str) -> Name<'a> {
+        Name { class, phase: 0, rest }
+    }
+
+    /// Returns the same address in another phase. Only mobile addresses have phases.
+    pub fn with_phase(self, phase: u8) -> Name<'a> {
+        Name { phase: if self.class == Class::Mobile { phase } else { 0 }, ..self }
+    }
+
+    /// Returns the key that management and the routing protocol use, such as `M0queue`.
+    pub fn key(&self) -> String {
+        let class = match self.class {
+            Class::Mobile => return format!("M{}{}", char::from(b'0' + self.phase), self.rest),
+            Class::Local => 'L',
+            Class::Router => 'R',
+            Class::EdgeRouter => 'H',
+            Class::Topological => 'T',
+            Class::Area => 'A',
+        };
+        format!("{class}{}", self.rest)
+    }
+
+    /// Parses the key of a message-routed address that routers advertise: a mobile address or an edge router.
+    pub fn from_key(key: &'a str) -> Option<Name<'a>> {
+        match *key.as_bytes() {
+            [b'M', phase @ (b'0'..=b'9' | b'F'), _, ..] => {
+                Some(Name::new(Class::Mobile, &key[2..]).with_phase(phase - b'0'))
+            }
+            [b'H', _, ..] => Some(Name::new(Class::EdgeRouter, &key[1..])),
+            _ => None,
+        }
+    }
 }
 
 /// Threshold events come from here. No address has this name: each subscriber has one of its own, without marks, so
@@ -60,26 +106,29 @@ pub fn parse<'a>(text: &'a str, router_id: &str) -> Option<Name<'a>> {
         return None;
     }
     if !text.starts_with('_') {
-        return Some(Name { class: Class::Mobile, rest: text });
+        return Some(Name::new(Class::Mobile, text));
     }
     if let Some(rest) = text.strip_prefix("_local/") {
-        return Some(Name { class: Class::Local, rest });
+        return Some(Name::new(Class::Local, rest));
     }
-    if let Some(below) = text.strip_prefix("_topo/") {
-        let own = below
-            .strip_prefix(AREA)
-            .and_then(|rest| rest.strip_prefix('/'))
-            .and_then(|rest| rest.strip_prefix(router_id))
-            .and_then(|rest| rest.strip_prefix('/'));
-        return Some(match own {
-            Some(rest) => Name { class: Class::Local, rest },
-            None => Name { class: Class::Router, rest: text },
+    let first_segment = |path: &'a str| path.split_once('/').unwrap_or((path, ""));
+    let router = |class, path: &'a str| match path.strip_prefix(router_id).and_then(|rest| rest.strip_prefix('/')) {
+        Some(rest) => Name::new(Class::Local, rest),
+        None => Name::new(class, first_segment(path).0),
+    };
+    if let Some(path) = text.strip_prefix("_topo/") {
+        return Some(match first_segment(path) {
+            (AREA | "all", path) => match path.strip_prefix("all/") {
+                Some(rest) => Name::new(Class::Topological, rest),
+                None => router(Class::Router, path),
+            },
+            (area, _) => Name::new(Class::Area, area),
         });
     }
-    if text.starts_with("_edge/") {
-        return Some(Name { class: Class::Router, rest: text });
+    if let Some(path) = text.strip_prefix("_edge/") {
+        return Some(router(Class::EdgeRouter, path));
     }
-    Some(Name { class: Class::Mobile, rest: text })
+    Some(Name::new(Class::Mobile, text))
 }
 
 /// The shard that owns an address, of so many: the same on every shard, and on every run.
@@ -95,7 +144,9 @@ pub fn owner(rest: &str, shards: u16) -> ShardId {
 pub fn owner_of(text: &str, router_id: &str, shards: u16) -> Option<ShardId> {
     let name = parse(text, router_id)?;
     let everywhere = name.rest == MANAGEMENT || name.class == Class::Mobile && name.rest == EVENTS_ADDRESS;
-    let routed = name.class != Class::Router && !everywhere && text.len() <= limits::ADDRESS_BYTES_MAX;
+    let routed = matches!(name.class, Class::Mobile | Class::Local | Class::EdgeRouter)
+        && !everywhere
+        && text.len() <= limits::ADDRESS_BYTES_MAX;
     routed.then(|| owner(name.rest, shards))
 }
 
@@ -179,12 +230,21 @@ mod tests {
     #[test]
     fn own_topological_addresses_are_local() {
         let of = |text| parse(text, "R");
-        assert_eq!(of("_local/x"), Some(Name { class: Class::Local, rest: "x" }));
-        assert_eq!(of("amqp:/_topo/0/R/temp.1"), Some(Name { class: Class::Local, rest: "temp.1" }));
-        assert_eq!(of("_topo/0/RR/x").map(|name| name.class), Some(Class::Router));
-        assert_eq!(of("_topo/all/all/x").map(|name| name.class), Some(Class::Router));
-        assert_eq!(of("_edge/R/x").map(|name| name.class), Some(Class::Router));
-        assert_eq!(of("_$temp.1"), Some(Name { class: Class::Mobile, rest: "_$temp.1" }));
+        assert_eq!(of("_local/x"), Some(Name::new(Class::Local, "x")));
+        assert_eq!(of("amqp:/_topo/0/R/temp.1"), Some(Name::new(Class::Local, "temp.1")));
+        for (text, key) in [
+            ("_topo/0/RR/x/y", "RRR"),
+            ("_topo/all/all/x", "Tx"),
+            ("_topo/1/R/x", "A1"),
+            ("_edge/E/x", "HE"),
+            ("_edge/R/x", "Lx"),
+        ] {
+            assert_eq!(of(text).unwrap().key(), key);
+        }
+        for key in ["M0q", "M9q", "MFq", "HE"] {
+            assert_eq!(Name::from_key(key).unwrap().key(), key);
+        }
+        assert_eq!(of("_$temp.1"), Some(Name::new(Class::Mobile, "_$temp.1")));
         assert_eq!(of("/"), None);
     }
 

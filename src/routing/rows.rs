@@ -93,7 +93,7 @@ pub struct LinkRow {
 impl AddressRow {
     /// The name that peers use.
     pub fn name(&self) -> &str {
-        self.key.get(if self.is_local { 1 } else { 2 }..).unwrap_or_default()
+        self.key.get(if self.key.starts_with('M') { 2 } else { 1 }..).unwrap_or_default()
     }
 
     fn new(id: AddressId, view: &AddressView<'_>, latency: LatencySummary) -> AddressRow {

@@ -1,7 +1,7 @@
 //! The table of addresses: from a name to the address, hashed with a seed that peers don't know.
 
 use crate::ids::AddressId;
-use crate::routing::name::{Class, Name};
+use crate::routing::name::{Class, Name, FALLBACK_PHASE};
 use std::collections::HashMap;
 use std::hash::{BuildHasher, DefaultHasher, Hasher};
 
@@ -20,51 +20,45 @@ impl BuildHasher for Seeded {
 
 type Names = HashMap<Box<str>, AddressId, Seeded>;
 
-/// Addresses by their names, a class each.
+/// One map per phase of the mobile class and one per other class.
+const MAPS: usize = 16;
+
+/// Addresses by their names.
 pub struct AddressTable {
-    mobile: Names,
-    local: Names,
+    maps: [Names; MAPS],
+}
+
+#[inline]
+fn map_index(name: Name<'_>) -> usize {
+    match name.class {
+        Class::Mobile if name.phase == FALLBACK_PHASE => 10,
+        Class::Mobile => usize::from(name.phase.min(9)),
+        Class::Local => 11,
+        Class::Router => 12,
+        Class::EdgeRouter => 13,
+        Class::Topological => 14,
+        Class::Area => 15,
+    }
 }
 
 impl AddressTable {
     pub fn new(seed: u64) -> AddressTable {
-        let names = || HashMap::with_hasher(Seeded(seed));
-        AddressTable { mobile: names(), local: names() }
-    }
-
-    fn class(&self, class: Class) -> Option<&Names> {
-        match class {
-            Class::Mobile => Some(&self.mobile),
-            Class::Local => Some(&self.local),
-            Class::Router => None,
-        }
-    }
-
-    fn class_mut(&mut self, class: Class) -> Option<&mut Names> {
-        match class {
-            Class::Mobile => Some(&mut self.mobile),
-            Class::Local => Some(&mut self.local),
-            Class::Router => None,
-        }
+        AddressTable { maps: std::array::from_fn(|_| HashMap::with_hasher(Seeded(seed))) }
     }
 
     pub fn find(&self, name: Name<'_>) -> Option<AddressId> {
-        self.class(name.class)?.get(name.rest).copied()
+        self.maps[map_index(name)].get(name.rest).copied()
     }
 
     pub fn insert(&mut self, name: Name<'_>, id: AddressId) {
-        if let Some(names) = self.class_mut(name.class) {
-            names.insert(name.rest.into(), id);
-        }
+        self.maps[map_index(name)].insert(name.rest.into(), id);
     }
 
     pub fn remove(&mut self, name: Name<'_>) {
-        if let Some(names) = self.class_mut(name.class) {
-            names.remove(name.rest);
-        }
+        self.maps[map_index(name)].remove(name.rest);
     }
 
     pub fn len(&self) -> usize {
-        self.mobile.len() + self.local.len()
+        self.maps.iter().map(Names::len).sum()
     }
 }

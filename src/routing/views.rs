@@ -71,12 +71,7 @@ impl<'a> AddressView<'a> {
     }
     /// As management names it: its class, a mobile one's phase, and its name.
     pub fn key(&self) -> String {
-        let class = match self.address.class {
-            Class::Mobile => "M0",
-            Class::Local => "L",
-            Class::Router => "R",
-        };
-        format!("{class}{}", self.address.rest)
+        self.address.name().key()
     }
     pub fn treatment(&self) -> Treatment {
         self.address.treatment
