@@ -60,6 +60,11 @@ impl Management {
 
     pub(super) fn handle_notification(self: &Rc<Self>, _shard: ShardId, notification: Notification) {
         match notification {
+            Notification::Warning(line) => self.reporter.borrow_mut().log().write(
+                crate::log::Module::RouterCore,
+                crate::log::Level::Warning,
+                format_args!("{line}"),
+            ),
             Notification::Connector(connector, event) => self.services.connectors.handle_event(connector, event),
             Notification::RouterRefused { connection, reason } => {
                 self.services.refusals.log(self.reporter.borrow_mut().log(), connection, reason)

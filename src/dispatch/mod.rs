@@ -26,6 +26,7 @@ mod connector;
 mod direct;
 mod events;
 mod handshake;
+mod logging;
 mod moving;
 mod notes;
 mod notification;
@@ -134,6 +135,7 @@ pub struct Dispatch {
     /// Drained by the driver after each call, so it is as long as one call's work.
     reports: VecDeque<Report>,
     notifications: VecDeque<Notification>,
+    warnings: crate::time::RateLimit,
     trace: Trace,
     /// Which shard this is, of how many.
     shard: ShardId,
@@ -230,6 +232,7 @@ impl Dispatch {
             packer: Packer::new(Pool::counted(limits::CHUNK_BYTES, PACKING_CHUNKS_KEPT, memory.clone())),
             reports: VecDeque::new(),
             notifications: VecDeque::new(),
+            warnings: Default::default(),
             trace: Trace::new(trace),
             shard,
             shards,

@@ -7,6 +7,8 @@ use super::Dispatch;
 use std::any::Any;
 
 pub(crate) enum Notification {
+    /// A line for the log, from `Dispatch::warn`.
+    Warning(String),
     /// The result of a function that the control thread ran on this shard.
     Reply { ticket: u64, value: Box<dyn Any + Send> },
     /// An event for the connector with this entity number.

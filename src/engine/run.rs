@@ -144,7 +144,7 @@ impl Engine {
         let last = items.last()?;
         let (end, count) = ((last.start + last.bytes) as usize, items.len() as u32);
         session.incoming_window -= count;
-        session.demand.observe(count, end);
+        session.demand.observe(count, items.iter().map(|item| item.bytes as usize).sum());
         session.next_incoming_id = session.next_incoming_id.wrapping_add(count);
         state.delivery_count = state.delivery_count.wrapping_add(count);
         state.credit -= count;

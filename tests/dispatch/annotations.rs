@@ -294,3 +294,18 @@ fn an_address_in_the_annotations_comes_before_the_properties() {
         mesh.end();
     }
 }
+
+#[test]
+fn large_sections_are_stripped_or_rejected_but_never_pass_unread() {
+    for (shards, incoming) in [(1, true), (3, true), (1, false), (3, false)] {
+        let mut route = Route::new(shards, strip(incoming, true), strip(true, true));
+        for bytes in [65_000, 66_000, 1_000_000] {
+            let got = route.pass(&annotated(&[Ingress("0/A"), Own(bytes), To("there")], 1), 4000);
+            assert!(got == annotated(&[Own(bytes)], 1), "{bytes} bytes, {shards} shards");
+        }
+        route.send(&annotated(&[Own(4_300_000), To("there")], 1), 2000);
+        assert_eq!(states(route.mesh.client(route.producer))[0][..3], [0, 0x53, 0x25], "rejected");
+        assert!(received(route.mesh.client(route.consumer)).is_empty());
+        route.mesh.end();
+    }
+}

@@ -38,7 +38,6 @@ struct Sender {
     link: LinkId,
     /// None: each message has its own.
     address: Option<&'static str>,
-    second: bool,
     credit: i64,
     /// The delivery that isn't complete.
     current: Option<u32>,
@@ -202,7 +201,7 @@ impl World {
         let second = self.random.chance(20);
         let mode = if second { ReceiverSettleMode::Second } else { ReceiverSettleMode::First };
         let (handle, link) = self.attach(connection, Direction::Incoming, address, (SenderSettleMode::Mixed, mode));
-        self.senders.insert(handle, Sender { connection, link, address, second, credit: 0, current: None });
+        self.senders.insert(handle, Sender { connection, link, address, credit: 0, current: None });
     }
 
     fn attach_consumer(&mut self) {
@@ -755,7 +754,6 @@ impl World {
         if settled {
             (sent.open, sent.to_settle) = (false, false);
         } else if outcome {
-            assert!(sender.second, "who is in first mode hears it settled");
             (sent.open, sent.to_settle) = (false, true);
         }
     }

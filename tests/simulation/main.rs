@@ -9,6 +9,7 @@ mod balance;
 mod credit;
 mod sabotage;
 mod session;
+mod unsettled;
 
 use ringway::sim::plan::Plan;
 use ringway::sim::shrink::shrink;
