@@ -478,6 +478,14 @@ impl Peer {
         }
     }
 
+    /// A sender goes on with `more` messages of another size.
+    pub fn continue_with(&mut self, size: usize, more: u64) {
+        if let Role::Sender { bytes, messages, .. } = &mut self.role {
+            (*bytes, *messages) = (size, *messages + more);
+            self.body = Some(Range::copied(&vec![b'x'; size]));
+        }
+    }
+
     /// All that a sender began has its outcome.
     pub fn is_done(&self) -> bool {
         let Role::Sender { messages, .. } = self.role else { return true };
