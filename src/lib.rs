@@ -15,6 +15,7 @@ pub mod outcome;
 pub mod payload;
 pub mod run;
 pub mod sabotage;
+pub(crate) mod text;
 pub mod time;
 
 // Pure rooms: no clock, socket, thread, lock or random of their own.

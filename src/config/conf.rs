@@ -14,7 +14,7 @@ const KEEPS_HASH: [&str; 3] = ["pattern", "bindingKey", "hostname"];
 
 pub(super) fn parse(text: &str, report: &mut Report) -> Vec<Section> {
     let mut reader = Reader { report, sections: Vec::new(), state: State::Outside };
-    for (index, line) in text.strip_prefix('\u{feff}').unwrap_or(text).lines().enumerate() {
+    for (index, line) in text.lines().enumerate() {
         reader.line(index + 1, line.trim());
     }
     reader.end();

@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 use std::fmt;
 
 pub(super) fn parse(text: &str, report: &mut Report) -> Vec<Section> {
-    let text = &without_comments(text.strip_prefix('\u{feff}').unwrap_or(text));
+    let text = &without_comments(text);
     let entries: Vec<&RawValue> = match serde_json::from_str(text) {
         Ok(entries) => entries,
         Err(error) => {
@@ -50,6 +50,10 @@ fn section(text: &str, entry: &str, report: &mut Report) -> Option<Section> {
     for (attribute, value) in pairs {
         let line = line_of(text, value.get());
         match serde_json::from_str(value.get()).ok().and_then(|value| Raw::from_json(&value)) {
+            // The original text still has any repeated keys.
+            Some(Raw::Map(_)) => {
+                attributes.push(Attribute { name: attribute, line, value: Raw::Map(value.get().to_owned()) })
+            }
             Some(value) => attributes.push(Attribute { name: attribute, line, value }),
             None => report.error(line, format!("{name}: '{attribute}' can't be a list of lists or of maps")),
         }
@@ -70,8 +74,8 @@ fn describe(error: &serde_json::Error, expected: &str) -> String {
     }
 }
 
-/// A map's entries in their order, doubles kept: a name given twice is an error that needs both.
-struct Pairs<'t>(Vec<(String, &'t RawValue)>);
+/// A map's entries in their order, doubles kept: a name given twice gets a warning that needs both.
+pub(super) struct Pairs<'t>(pub Vec<(String, &'t RawValue)>);
 
 impl<'de> Deserialize<'de> for Pairs<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

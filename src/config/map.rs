@@ -12,6 +12,28 @@ const DEPTH_MAX: usize = 8;
 
 /// Reads a map. `text` begins with its opening brace.
 pub(super) fn parse(text: &str) -> Result<Map, String> {
+    read(text, &mut Vec::new())
+}
+
+/// Returns the keys that a map, or one nested in it, sets more than once. [`parse`] keeps their last values.
+pub(super) fn repeated_keys(text: &str) -> Vec<String> {
+    let mut repeated = Vec::new();
+    if read(text, &mut repeated).is_ok() {
+        repeated_in_json(&without_spare_commas(text), &mut repeated);
+    }
+    repeated
+}
+
+fn repeated_in_json(text: &str, repeated: &mut Vec<String>) {
+    let Ok(super::json::Pairs(pairs)) = serde_json::from_str(text) else { return };
+    let mut seen = std::collections::BTreeSet::new();
+    for (key, value) in pairs {
+        repeated.extend(seen.replace(key));
+        repeated_in_json(value.get(), repeated);
+    }
+}
+
+fn read(text: &str, repeated: &mut Vec<String>) -> Result<Map, String> {
     let json = match serde_json::from_str(&without_spare_commas(text)) {
         Ok(Value::Object(map)) => return Ok(map),
         Ok(_) => return Err("expected a map".to_string()),
@@ -23,11 +45,15 @@ pub(super) fn parse(text: &str) -> Result<Map, String> {
     if text.contains('"') {
         return Err(format!("not JSON: {json}"));
     }
-    plain(&mut lines, DEPTH_MAX)
+    plain(&mut lines, DEPTH_MAX, repeated)
 }
 
 /// Lines `key: value` and `key: {` up to the closing brace.
-fn plain<'t>(lines: &mut impl Iterator<Item = &'t str>, depth: usize) -> Result<Map, String> {
+fn plain<'t>(
+    lines: &mut impl Iterator<Item = &'t str>,
+    depth: usize,
+    repeated: &mut Vec<String>,
+) -> Result<Map, String> {
     let mut map = Map::new();
     while let Some(line) = lines.next() {
         if line.is_empty() {
@@ -41,11 +67,11 @@ fn plain<'t>(lines: &mut impl Iterator<Item = &'t str>, depth: usize) -> Result<
         };
         let value = match value.trim() {
             "{" if depth == 0 => return Err("maps are nested too deep".to_string()),
-            "{" => Value::Object(plain(lines, depth - 1)?),
+            "{" => Value::Object(plain(lines, depth - 1, repeated)?),
             text => Value::String(text.to_string()),
         };
         if map.insert(key.trim().to_string(), value).is_some() {
-            return Err(format!("'{}' is given twice", key.trim()));
+            repeated.push(key.trim().to_string());
         }
     }
     Err("a '}' is missing".to_string())
@@ -96,7 +122,7 @@ mod tests {
         let text = r#"{"admin":{"users":"a, b","sources":"*"},"$default":{}}"#;
         assert_eq!(map, parse(text).unwrap());
         assert!(parse("{\n a\n}").is_err());
-        assert!(parse("{\n a: 1\n a: 2\n}").unwrap_err().contains("given twice"));
+        assert_eq!(parse("{\n a: 1\n a: 2\n}").unwrap()["a"], "2");
         assert!(parse(&"{\na: ".repeat(20)).unwrap_err().contains("too deep"));
     }
 }

@@ -17,6 +17,7 @@ mod build;
 mod check;
 mod conf;
 mod create;
+mod encoding;
 mod failover;
 mod json;
 mod lookup;
@@ -24,12 +25,15 @@ mod map;
 mod problem;
 pub mod schema;
 mod section;
+mod tidy;
 mod types;
 mod value;
 
 pub(crate) use create::create_section;
 pub use create::{create, Created};
+pub(crate) use encoding::decode;
 pub(crate) use failover::FailoverUrl;
+pub(crate) use problem::closest;
 pub use problem::{ConfigError, Problem, Unsupported};
 pub use section::Raw;
 pub use types::*;
@@ -54,7 +58,9 @@ pub fn load(text: &str, name: &str) -> Result<Config, ConfigError> {
 pub fn load_with(text: &str, name: &str, unsupported: Unsupported) -> Result<Config, ConfigError> {
     let mut report = problem::Report::new(name, unsupported);
     let is_json = name.to_ascii_lowercase().ends_with(".json");
-    let sections = if is_json { json::parse(text, &mut report) } else { conf::parse(text, &mut report) };
+    let text = &encoding::normalize(text);
+    let mut sections = if is_json { json::parse(text, &mut report) } else { conf::parse(text, &mut report) };
+    sections.iter_mut().for_each(|section| tidy::tidy(section, is_json, &mut report));
     let config = build::build(&sections, &mut report);
     report.finish(config)
 }

@@ -1,6 +1,7 @@
 //! What is wrong with a configuration, each with its line.
 
 use super::schema::Unserved;
+use crate::text::escape;
 use std::fmt;
 
 /// One thing that is wrong, or looks wrong.
@@ -100,11 +101,11 @@ impl Report {
     }
 
     pub fn error(&mut self, line: usize, text: impl Into<String>) {
-        self.errors.push(Problem { file: self.file.clone(), line, text: text.into() });
+        self.errors.push(Problem { file: self.file.clone(), line, text: escape(&text.into()) });
     }
 
     pub fn warning(&mut self, line: usize, text: impl Into<String>) {
-        self.warnings.push(Problem { file: self.file.clone(), line, text: text.into() });
+        self.warnings.push(Problem { file: self.file.clone(), line, text: escape(&text.into()) });
     }
 
     pub fn has_errors(&self) -> bool {
@@ -131,12 +132,12 @@ impl Report {
 }
 
 /// The one of `known` that `word` was probably meant to be: at most a third of it differs.
-pub(super) fn closest<'k>(word: &str, known: impl IntoIterator<Item = &'k str>) -> Option<&'k str> {
+pub(crate) fn closest<'k>(word: &str, known: impl IntoIterator<Item = &'k str>) -> Option<&'k str> {
     let lower = word.to_ascii_lowercase();
     let allowed = (word.chars().count() / 3).clamp(1, 3);
     known
         .into_iter()
-        .map(|candidate| (distance(&lower, &candidate.to_ascii_lowercase()), candidate))
+        .map(|candidate| (strsim::osa_distance(&lower, &candidate.to_ascii_lowercase()), candidate))
         .filter(|(distance, candidate)| *distance <= allowed || is_abbreviation(&lower, candidate))
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, candidate)| candidate)
@@ -144,25 +145,6 @@ pub(super) fn closest<'k>(word: &str, known: impl IntoIterator<Item = &'k str>) 
 
 fn is_abbreviation(word: &str, candidate: &str) -> bool {
     word.len() >= 3 && candidate.to_ascii_lowercase().starts_with(word)
-}
-
-/// Edits between two words (Levenshtein), a swap of neighbours counted as one.
-fn distance(a: &str, b: &str) -> usize {
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
-    let mut before: Vec<usize> = Vec::new();
-    let mut previous: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.iter().enumerate() {
-        let mut row = vec![i + 1];
-        for (j, to) in b.iter().enumerate() {
-            let mut best = (previous[j] + usize::from(from != to)).min(previous[j + 1] + 1).min(row[j] + 1);
-            if i > 0 && j > 0 && a[i] == b[j - 1] && a[i - 1] == b[j] {
-                best = best.min(before[j - 1] + 1);
-            }
-            row.push(best);
-        }
-        before = std::mem::replace(&mut previous, row);
-    }
-    previous[b.len()]
 }
 
 #[cfg(test)]

@@ -222,7 +222,7 @@ pub(super) fn entity(written: &str) -> Result<&'static Entity, String> {
 pub(super) fn attribute_of(entity: &'static Entity, written: &str) -> Result<&'static Attribute, String> {
     match entity.attribute(written) {
         Some(attribute) if attribute.can_create => return Ok(attribute),
-        Some(attribute) => return Err(format!("'{}' can't be given: the router says it", attribute.name)),
+        Some(attribute) => return Err(format!("'{}' is read-only", attribute.name)),
         None => {}
     }
     let old = OLD_ATTRIBUTES.iter().find(|(of, name, _)| *of == entity.name && is_same_name(name, written));

@@ -78,7 +78,7 @@ fn rpc_between_controllers() {
         warnings(&config),
         [
             "0: no listener: nobody can connect",
-            "6: router: debugDumpFile has no effect: there are no pools that it would describe"
+            "6: router: debugDumpFile has no effect: Ringway writes no allocator dump"
         ]
     );
     assert_eq!((config.listeners.len(), config.addresses.len()), (0, 6));

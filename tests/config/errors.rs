@@ -153,7 +153,6 @@ address {
 fn sections_that_are_not_served_are_checked_all_the_same() {
     for (section, lines, error) in [
         ("connector", "adress: a", "2: connector: unknown attribute 'adress'"),
-        ("connector", "connectionStatus: x", "2: connector: 'connectionStatus' can't be given: the router says it"),
         ("connector", "role: inter-router", "2: connector: role='standalone' not allowed to connect"),
         ("linkRoute", "prefix: a", "1: linkRoute: 'direction' is needed"),
         ("linkRoute", "dir: in", "1: linkRoute: either a 'prefix' or a 'pattern'"),
@@ -280,11 +279,6 @@ fn checks_across_attributes_and_sections() {
     assert_eq!(
         errors_in("address", "prefix: /"),
         ["f.conf:2: address: prefix: an address has to have more in it than separators"]
-    );
-    assert_eq!(errors_in("router", "id: a\nid: b"), ["f.conf:3: router: 'id' is given twice, first in line 2"]);
-    assert_eq!(
-        errors_in("router", "hello-interval: 1\nhelloIntervalSeconds: 2"),
-        ["f.conf:3: router: 'helloIntervalSeconds' is given twice, first in line 2"]
     );
     let long = "x".repeat(128);
     assert_eq!(

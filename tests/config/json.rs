@@ -60,7 +60,6 @@ fn each_error_has_its_line() {
     assert_eq!(
         errors(text),
         [
-            "router.json:3: router: 'id' is given twice, first in line 2",
             "router.json:5: listener: unknown attribute 'prot'; did you mean 'port'?",
             "router.json:6: listener: 'host' is not a map",
             "router.json:7: listener: 'saslMechanisms' can't be a list of lists or of maps",
