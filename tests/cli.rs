@@ -127,7 +127,7 @@ fn version_and_help_are_no_errors() {
     );
     let help = ringway(&["-h"]);
     assert_eq!(help.status.code(), Some(0));
-    assert!(stdout(&help).contains("Usage: ringway") && stdout(&help).contains("--check <FILE>"));
+    assert!(stdout(&help).contains("Usage: ringway") && stdout(&help).contains("--check [<FILE>]"));
 }
 
 #[test]

@@ -108,6 +108,15 @@ impl Agent {
         self.wait_links()
     }
 
+    /// Returns the number of requests sent, if they go to the connected router's `$management`.
+    pub fn local_requests(&self) -> Option<u64> {
+        (self.address == "$management").then_some(self.next_id - 1)
+    }
+
+    pub fn reply_to(&self) -> &str {
+        &self.reply_to
+    }
+
     pub fn close(self) {
         self.connection.close();
     }

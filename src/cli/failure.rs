@@ -1,5 +1,6 @@
 //! Why a tool ends without an answer, in the words that it prints.
 
+use crate::text::escape;
 use std::fmt;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -28,8 +29,8 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Failure::Status { status, description } => write!(f, "{}: {description}", status_name(*status)),
-            Failure::Timeout(text) | Failure::Said(text) => f.write_str(text),
+            Failure::Status { status, description } => write!(f, "{}: {}", status_name(*status), escape(description)),
+            Failure::Timeout(text) | Failure::Said(text) => f.write_str(&escape(text)),
         }
     }
 }

@@ -5,6 +5,7 @@
 use super::agent::{Agent, Entity, Target};
 use super::connect::ConnectOptions;
 use super::failure::Failure;
+use super::hint::{hint, Command};
 use crate::client::management::Request;
 use crate::config::schema::{self, TYPE_PREFIX};
 use clap::{ArgAction, Args};
@@ -69,7 +70,25 @@ pub fn run(arguments: &ManageArguments) -> Result<String, Failure> {
     // What can be wrong with the arguments is said before anybody is asked.
     let order = Order::read(arguments, &mut io::stdin())?;
     let mut agent = Agent::open(&arguments.connect, &arguments.target)?;
-    let answer = order.carry_out(&mut agent);
+    let commands = order.commands();
+    let is_untyped_query = matches!(order, Order::Query { entity_type: None, .. });
+    let mut answer = order.carry_out(&mut agent);
+    let mut advice = || {
+        let schema = agent.call(&Request::to_node("GET-SCHEMA"), OK).ok()?;
+        commands.iter().find_map(|command| hint(command, &schema))
+    };
+    match &mut answer {
+        Err(Failure::Status { status: 400 | 404 | 501, description }) if !description.contains("did you mean") => {
+            description.extend(advice().map(|advice| format!(" ({advice})")));
+        }
+        // `query listener` is valid: it asks all entities for an attribute of that name.
+        Ok(Value::Array(rows)) if is_untyped_query && rows.iter().all(|row| *row == Value::Object(Entity::new())) => {
+            if let Some(advice) = advice() {
+                eprintln!("no entity has such an attribute; {}", crate::text::escape(&advice));
+            }
+        }
+        _ => {}
+    }
     agent.close();
     Ok(match answer? {
         // Of operations that answer with a text or with nothing.
@@ -145,6 +164,26 @@ impl Order {
         })
     }
 
+    /// Describes each request, for suggestions if one fails.
+    fn commands(&self) -> Vec<Command> {
+        let command = |request: &Request| {
+            let property = |name: &str| request.properties.get(name).and_then(Value::as_str).map(str::to_owned);
+            Command {
+                operation: property("operation").unwrap_or_default().to_uppercase(),
+                entity_type: property("entityType").or_else(|| property("type")),
+                attributes: request.body.as_object().cloned().into_iter().flatten().collect(),
+            }
+        };
+        match self {
+            Order::Query { entity_type, attributes } => {
+                let attributes = attributes.iter().map(|name| (name.clone(), Value::Null)).collect();
+                vec![Command { operation: "QUERY".to_owned(), entity_type: entity_type.clone(), attributes }]
+            }
+            Order::Each { requests, .. } => requests.iter().map(command).collect(),
+            Order::One { request, .. } => vec![command(request)],
+        }
+    }
+
     fn carry_out(self, agent: &mut Agent) -> Result<Value, Failure> {
         match self {
             Order::Query { entity_type, attributes } => {
@@ -197,7 +236,9 @@ fn other(
 fn at_most(arguments: &[String], count: usize) -> Result<(), Failure> {
     match arguments.get(count..) {
         None | Some([]) => Ok(()),
-        Some(spare) => Err(Failure::new(format!("unexpected arguments: {}", spare.join(" ")))),
+        Some(spare) => {
+            Err(Failure::new(format!("unexpected arguments: {} (use --type, --name or --identity)", spare.join(" "))))
+        }
     }
 }
 

@@ -10,8 +10,10 @@ mod agent;
 mod connect;
 mod daemon;
 mod failure;
+mod hint;
 mod load;
 mod manage;
+mod paths;
 mod serve;
 mod stat;
 mod tools;
@@ -33,9 +35,9 @@ struct Arguments {
     /// 127.0.0.1:5672
     #[arg(short = 'c', long = "config", alias = "conf", value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Validate a configuration and exit
-    #[arg(long, value_name = "FILE", conflicts_with = "config")]
-    check: Option<PathBuf>,
+    /// Validate FILE, or the file given with -c, and exit
+    #[arg(long, value_name = "FILE")]
+    check: Option<Option<PathBuf>>,
     /// Warn about unsupported settings and start without them
     #[arg(long)]
     allow_unsupported: bool,
@@ -95,7 +97,13 @@ pub fn run() -> ExitCode {
     }
     let unsupported = if arguments.allow_unsupported { Unsupported::Allowed } else { Unsupported::Refused };
     match &arguments.check {
-        Some(file) => exit(serve::check(file, unsupported)),
+        Some(file) => exit(match file.as_ref().xor(arguments.config.as_ref()) {
+            Some(file) => serve::check(file, unsupported),
+            None => {
+                Err("ringway: --check needs exactly one file\nUsage: ringway --check FILE, or ringway -c FILE --check"
+                    .into())
+            }
+        }),
         None if arguments.daemon => start_daemon(arguments, unsupported),
         None => {
             for (option, is_given) in [("-P", arguments.pid_file.is_some()), ("-U", arguments.user.is_some())] {

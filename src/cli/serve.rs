@@ -25,8 +25,7 @@ fn load(file: &Path, unsupported: Unsupported) -> Result<Config, Wrong> {
     let name = file.display().to_string();
     let unreadable = |error: std::io::Error| Wrong { lines: format!("{name}: {error}"), first: error.to_string() };
     let bytes = std::fs::read(file).map_err(unreadable)?;
-    // Not UTF-8: a comment in another encoding does no harm, a value has to survive the checks as it is.
-    let text = String::from_utf8_lossy(&bytes);
+    let text = config::decode(&bytes);
     let config = config::load_with(&text, &name, unsupported)?;
     match control::check(&config) {
         Ok(()) => Ok(config),
@@ -46,7 +45,7 @@ fn everything(error: &ConfigError) -> String {
 /// Says whether a file is right.
 pub fn check(file: &Path, unsupported: Unsupported) -> Result<(), String> {
     let config = load(file, unsupported).map_err(|wrong| wrong.lines)?;
-    for warning in config.warnings.iter().chain(&config.unsupported) {
+    for warning in config.warnings.iter().chain(&config.unsupported).chain(&super::paths::warnings(&config, file)) {
         println!("{warning} (warning)");
     }
     println!("OK");
@@ -92,7 +91,7 @@ fn how_to_try(places: &[SocketAddr]) -> String {
     format!(
         "ringway {} listens on {} for AMQP 1.0, SASL ANONYMOUS or none.\n\
          Try it from another terminal: examples/hello.py (it needs Debian's python3-qpid-proton).\n\
-         Stop it with Ctrl-C. A configuration of your own: ringway -c FILE\n",
+         Stop it with Ctrl-C. To use your own configuration: ringway -c FILE\n",
         env!("CARGO_PKG_VERSION"),
         places.join(", ")
     )

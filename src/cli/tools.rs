@@ -40,7 +40,7 @@ pub fn run(tool: Tool) -> ExitCode {
         Tool::Top(arguments) => top::run(&arguments),
         Tool::Load(arguments) => load::run(&arguments),
     };
-    match text.and_then(|text| print(&text)) {
+    match text.and_then(|text| print(&crate::text::escape_lines(&text))) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             eprintln!("{failure}");

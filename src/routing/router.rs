@@ -101,6 +101,8 @@ pub struct Router {
     pub(super) looking: Round,
     pub(super) sampling: Sampling,
     pub(super) watch: Watch,
+    /// Stuck deliveries that no consumer's link has counted yet.
+    pub(super) stuck_without_consumer: std::collections::BTreeSet<super::delivery::Slot>,
     /// Commands in the order in which they were decided.
     pub(super) outputs: VecDeque<Output>,
     /// A `Drained` was put there since they were last drained.
@@ -150,6 +152,7 @@ impl Router {
             spread: Spread::default(),
             looking: Round::new(LOOKING, now),
             watch: Watch::new(now),
+            stuck_without_consumer: Default::default(),
             sampling: Sampling::new(now),
             outputs: VecDeque::new(),
             may_have_drained: false,

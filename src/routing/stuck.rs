@@ -4,6 +4,7 @@
 //! looks over the slab for what is old and not counted yet. One that ends in between is counted as it ends, so that the
 //! round's being late loses none.
 
+use crate::routing::counters::Counters;
 use crate::routing::delivery::{Deliveries, Delivery, Kind, Slot, Stage, DEPTH, STUCK};
 use crate::routing::router::Router;
 use crate::time::Time;
@@ -16,6 +17,13 @@ const OLD_NANOSECONDS: u64 = 10 * SLOW_NANOSECONDS;
 
 /// From one look for stuck ones to the next.
 pub const LOOKING: Duration = Duration::from_secs(1);
+
+impl Counters {
+    /// Returns the deliveries that are stuck now. Each stuck delivery counts in `delayed_10s` when it ends.
+    pub(crate) fn stuck_now(&self) -> u64 {
+        self.stuck.saturating_sub(self.delayed_10s)
+    }
+}
 
 impl Deliveries {
     /// In nanoseconds.
@@ -44,6 +52,8 @@ impl Router {
                 let record = &self.deliveries[slot];
                 if !record.is(STUCK) && record.is_under_way() {
                     self.count_stuck(slot);
+                } else if record.is_under_way() {
+                    self.count_stuck_on_consumer(slot);
                 }
             }
         }
@@ -54,11 +64,9 @@ impl Router {
         let record = &mut self.deliveries[slot];
         record.set(STUCK);
         let (kind, address) = (record.kind, record.address);
-        let (in_link, out_link) = (record.in_link, record.out_link);
-        if let Some(link) = self.links.get_mut(out_link) {
-            link.counters.stuck += 1;
-            self.notice_stuck(out_link);
-        }
+        let in_link = record.in_link;
+        self.stuck_without_consumer.insert(slot);
+        self.count_stuck_on_consumer(slot);
         // Copies are their consumers'; to everybody else there is their message.
         if kind == Kind::Copy {
             return;
@@ -71,6 +79,17 @@ impl Router {
             address.counters.stuck += 1;
         }
         self.totals.stuck += 1;
+    }
+
+    /// Counts a stuck delivery on its consumer's link, once. It may get a consumer only after it became stuck.
+    #[cold]
+    fn count_stuck_on_consumer(&mut self, slot: Slot) {
+        let out_link = self.deliveries[slot].out_link;
+        let Some(link) = self.links.get_mut(out_link) else { return };
+        if self.stuck_without_consumer.remove(&slot) {
+            link.counters.stuck += 1;
+            self.notice_stuck(out_link);
+        }
     }
 
     /// The consumer of a delivery or copy, or those of a message, are done with it.
@@ -86,6 +105,10 @@ impl Router {
         let is_old = self.deliveries.age(slot, self.now) >= OLD_NANOSECONDS;
         if is_old && !self.deliveries[slot].is(STUCK) {
             self.count_stuck(slot);
+        }
+        if is_old {
+            self.count_stuck_on_consumer(slot);
+            self.stuck_without_consumer.remove(&slot);
         }
         let record = &self.deliveries[slot];
         if let Some(link) = self.links.get_mut(record.out_link) {

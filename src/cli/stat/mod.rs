@@ -11,6 +11,7 @@ use super::agent::{Agent, Entity, Rows, Target};
 use super::connect::ConnectOptions;
 use super::failure::Failure;
 use crate::config::schema::TYPE_PREFIX;
+use crate::text::free_line;
 use chrono::{Local, TimeZone, Utc};
 use clap::{ArgAction, Args};
 use serde_json::{json, Map, Value};
@@ -221,7 +222,11 @@ impl Stat<'_> {
         for node in nodes {
             let (address, id) = address_and_id(node);
             self.agent.turn_to(address)?;
-            text.push_str(&format!("Router  {id}\n\n{}\n", self.as_text(false)?));
+            text.push_str(&format!(
+                "{}\n\n{}\n",
+                free_line(&format!("Router  {id}"), self.arguments.csv),
+                self.as_text(false)?
+            ));
         }
         Ok(text)
     }
@@ -260,7 +265,7 @@ impl Stat<'_> {
 
     fn heading(&mut self) -> Result<String, Failure> {
         let router = self.router(&[])?;
-        Ok(format!("{}\n{}\n\n", timestamp(), text(get(&router, "id"))))
+        Ok(format!("{}\n{}\n\n", timestamp(), free_line(&text(get(&router, "id")), self.arguments.csv)))
     }
 
     fn router(&mut self, attributes: &[&str]) -> Result<Entity, Failure> {
@@ -339,7 +344,7 @@ impl Stat<'_> {
                 or(policy::vhost_groups(rows, &schema), "No Vhosts")
             }
             Show::Vhoststats => or(policy::vhost_stats(self.query(kind, &[])?).map(Vec::from), "No Vhost Stats"),
-            Show::Log => self.log()?.iter().map(log_line).collect(),
+            Show::Log => self.log()?.iter().map(|row| free_line(&log_line(row), csv) + "\n").collect(),
         })
     }
 
@@ -415,7 +420,7 @@ fn log_line(row: &Value) -> String {
     let cell = |index: usize| text(row.get(index).unwrap_or(&Value::Null));
     let time = row.get(5).and_then(Value::as_f64).unwrap_or_default();
     let time = Local.timestamp_opt(time as i64, 0).single().map(|time| time.format("%a %b %e %H:%M:%S %Y").to_string());
-    format!("{} {} ({}) {}\n", time.unwrap_or_default(), cell(0), cell(1), cell(2))
+    format!("{} {} ({}) {}", time.unwrap_or_default(), cell(0), cell(1), cell(2))
 }
 
 #[cfg(test)]

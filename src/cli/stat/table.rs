@@ -1,6 +1,7 @@
 //! Tables as text: columns as wide as their widest cell, or CSV; and numbers, times and sizes as they are shown in them.
 
 use super::super::agent::Entity;
+use crate::text::{csv_field, escape};
 use serde_json::Value;
 
 /// Spaces between two columns.
@@ -39,7 +40,7 @@ impl Table {
 
     fn as_text(&self) -> String {
         let width_of = |column: usize| {
-            let cells = self.rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count());
+            let cells = self.rows.iter().filter_map(|row| row.get(column)).map(|cell| escape(cell).chars().count());
             cells.chain([self.headings[column].len()]).max().unwrap_or_default()
         };
         let widths: Vec<usize> = (0..self.headings.len()).map(|column| width_of(column) + SPACING).collect();
@@ -55,16 +56,12 @@ impl Table {
     }
 
     fn as_csv(&self) -> String {
-        let quoted = |cell: &str| match cell {
-            "" => String::new(),
-            cell => format!("\"{}\"", cell.replace('"', "\"\"")),
-        };
         let mut text = format!("{}\n", self.title);
-        let headings: Vec<String> = self.headings.iter().map(|heading| quoted(heading)).collect();
+        let headings: Vec<String> = self.headings.iter().map(|heading| csv_field(heading)).collect();
         text.push_str(&headings.join(","));
         text.push('\n');
         for row in &self.rows {
-            let mut cells: Vec<String> = row.iter().map(|cell| quoted(cell)).collect();
+            let mut cells: Vec<String> = row.iter().map(|cell| csv_field(cell)).collect();
             cells.resize(self.headings.len().max(cells.len()), String::new());
             text.push_str(&cells.join(","));
             text.push('\n');
@@ -77,7 +74,7 @@ impl Table {
 fn line<'a>(text: &mut String, widths: &[usize], cell: impl Fn(usize) -> &'a str) {
     text.push_str(INDENT);
     for (column, width) in widths.iter().enumerate() {
-        let cell = cell(column);
+        let cell = &escape(cell(column));
         text.push_str(cell);
         if column + 1 < widths.len() {
             text.extend(std::iter::repeat_n(' ', width - cell.chars().count()));

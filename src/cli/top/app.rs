@@ -63,6 +63,8 @@ pub struct App {
     pub history: VecDeque<f64>,
     /// The view of the latest sample, where it is the one that is shown.
     sampled: Option<View>,
+    /// The view and row where Enter was pressed, which Esc returns to.
+    origin: Option<(View, usize)>,
 }
 
 impl App {
@@ -88,6 +90,7 @@ impl App {
             rows: Vec::new(),
             history: VecDeque::new(),
             sampled: None,
+            origin: None,
         }
     }
 
@@ -101,6 +104,10 @@ impl App {
 
     pub fn router_rates(&self) -> [Option<f64>; 2] {
         self.rates.of_router()
+    }
+
+    pub fn delayed_rate(&self) -> Option<f64> {
+        self.rates.delayed()
     }
 
     /// Whether the view's first sample is here.
@@ -118,7 +125,7 @@ impl App {
         if sample.view != self.view {
             return;
         }
-        if self.sampled.replace(sample.view).is_none() {
+        if self.sampled.replace(sample.view).is_none() || self.trouble.is_some() {
             self.rates = Rates::default();
         }
         self.trouble = None;
@@ -152,6 +159,7 @@ impl App {
             return Action::None;
         }
         self.view = view;
+        self.origin = None;
         self.sampled = None;
         self.all.clear();
         self.arrange();
@@ -183,6 +191,7 @@ impl App {
             KeyCode::Char('+') => self.change_pace(-1),
             KeyCode::Char('-') => self.change_pace(1),
             KeyCode::Enter => self.open_links(),
+            KeyCode::Esc => self.back(),
             code => {
                 self.arranged(code);
                 Action::None
@@ -196,10 +205,6 @@ impl App {
         match code {
             KeyCode::Char('?' | 'h') => self.shows_help = true,
             KeyCode::Char('/') => self.is_typing = true,
-            KeyCode::Esc => {
-                self.shape_mut().filter.clear();
-                self.arrange();
-            }
             KeyCode::Char('r') => {
                 let shape = self.shape_mut();
                 shape.is_descending = !shape.is_descending;
@@ -253,7 +258,20 @@ impl App {
             return Action::None;
         };
         self.shapes[View::Links as usize].filter = row.links.clone();
-        self.switch(View::Links)
+        let origin = (self.view, self.shape().selected);
+        let action = self.switch(View::Links);
+        self.origin = Some(origin);
+        action
+    }
+
+    /// Clears the filter, and returns to where Enter was pressed.
+    fn back(&mut self) -> Action {
+        self.shape_mut().filter.clear();
+        self.arrange();
+        let Some((view, row)) = self.origin else { return Action::None };
+        let action = self.switch(view);
+        self.shape_mut().selected = row;
+        action
     }
 }
 

@@ -14,7 +14,7 @@ fn router(seconds: u64) -> Entity {
         "id": "QDR.A", "mode": "standalone", "version": "0.1.0", "uptimeSeconds": 3700 + seconds,
         "memoryUsage": 41_943_040, "addrCount": 7, "connectionCount": 3, "linkCount": 4,
         "deliveriesIngress": 1_000_000 + 21_500 * seconds, "deliveriesEgress": 2_000_000 + 43_000 * seconds,
-        "deliveriesDelayed1Sec": 12, "deliveriesStuck": 1, "linksBlocked": 0,
+        "deliveriesDelayed1Sec": 12 + 6 * seconds, "deliveriesStuck": 1, "linksBlocked": 0,
     });
     router.as_object().unwrap().clone()
 }
@@ -112,7 +112,7 @@ fn assert_picture(app: &mut App, first: &str) {
 fn addresses_read_well() {
     let picture = "\
 ringway top  QDR.A  up 1h01  40.0 MiB  standalone 0.1.0      every 1 s  06:53:10
-in 21.5k/s  out 43.0k/s  delayed 12  stuck 1  blocked 0                        █
+in 21.5k/s  out 43.0k/s  delayed 6/s  stuck 1  blocked 0                       █
 1 Addresses 7   2 Connections 3   3 Links 4
 ADDRESS                   ▼IN/S OUT/S SEND RECV DEPTH  WAIT CREDIT   P50   P99 !
 telemetry/rack-17         12.0k 12.0k    1  150 88.0k     0  15.0k 780us  11ms
@@ -128,7 +128,7 @@ temp.T0jpk_8…VJiU (local)     0     0    0    1     0     0     10   0us   0us
 fn connections_read_well() {
     let picture = "\
 ringway top  QDR.A  up 1h01  40.0 MiB  standalone 0.1.0      every 1 s  06:53:10
-in 21.5k/s  out 43.0k/s  delayed 12  stuck 1  blocked 0                        █
+in 21.5k/s  out 43.0k/s  delayed 6/s  stuck 1  blocked 0                       █
 1 Addresses 7   2 Connections 3   3 Links 4
    ID CONTAINER                HOST                  DIR LINKS ▼IN/S OUT/S    UP
    10 b59a6a5e-8d1c-4a5c-9d31  192.168.100.23:43210  in      1 12.0k     0  1d01
@@ -141,7 +141,7 @@ in 21.5k/s  out 43.0k/s  delayed 12  stuck 1  blocked 0                        �
 fn links_read_well() {
     let picture = "\
 ringway top  QDR.A  up 1h01  40.0 MiB  standalone 0.1.0      every 1 s  06:53:10
-in 21.5k/s  out 43.0k/s  delayed 12  stuck 1  blocked 0                        █
+in 21.5k/s  out 43.0k/s  delayed 6/s  stuck 1  blocked 0                       █
 1 Addresses 7   2 Connections 3   3 Links 4
    ID DIR  CONN ADDRESS                  ▼MSG/S UNSETT UNDEL CREDIT BLOCKD STUCK
    12 in     10 telemetry/rack-17         12.0k     17     3    250      -     0
@@ -231,7 +231,7 @@ fn a_filter_is_typed() {
     for letter in "/nobody".chars() {
         press(&mut app, KeyCode::Char(letter));
     }
-    assert!(picture_of(&mut app).contains("nothing passes the filter"));
+    assert!(picture_of(&mut app).contains("no row matches the filter"));
 }
 
 #[test]
@@ -285,4 +285,20 @@ fn it_pauses_slows_down_and_quits() {
     // Any key closes it, and does nothing else.
     assert_eq!(press(&mut app, KeyCode::Char('q')), Action::None);
     assert!(!picture_of(&mut app).contains("keys and columns"));
+}
+
+#[test]
+fn escape_returns_to_the_row_where_enter_was_pressed() {
+    for samples in [addresses, connections] {
+        let mut app = app(samples);
+        press(&mut app, KeyCode::Down);
+        press(&mut app, KeyCode::Enter);
+        app.take(links(0), 0.0);
+        assert_eq!(press(&mut app, KeyCode::Esc), Action::Ask);
+        app.take(samples(3), 1.0);
+        assert_eq!((app.view, app.shape().selected), (samples(0).view, 1));
+        press(&mut app, KeyCode::Char('3'));
+        assert_eq!(app.shape().filter, "");
+        assert_eq!((press(&mut app, KeyCode::Esc), app.view), (Action::None, View::Links));
+    }
 }

@@ -23,17 +23,18 @@ const HELP: &[(&str, &str)] = &[
     ("1 2 3, Tab", "addresses, connections, links"),
     ("← →", "sort by another column"),
     ("r", "reverse the order"),
-    ("/", "filter: words that a row's texts have; Esc clears"),
+    ("/", "filter rows"),
     ("↑ ↓ PgUp PgDn", "select a row"),
     ("Enter", "links of the selected address or connection"),
-    ("p, space", "pause, go on"),
-    ("+ -", "ask the router more often, less often"),
+    ("Esc", "go back, or clear the filter"),
+    ("p, space", "pause, resume"),
+    ("+ -", "refresh faster, slower"),
     ("q", "quit"),
     ("", ""),
     ("SEND, RECV", "links of senders, of consumers"),
     ("DEPTH, WAIT", "messages in the router; waiting for a consumer"),
-    ("CREDIT, SHARE", "what the consumers take; a sender's share of it"),
-    ("P50, P99", "time until settled: half, 99 % were faster"),
+    ("CREDIT, SHARE", "consumers' capacity; each sender's share"),
+    ("P50, P99", "percentiles of the time to settlement"),
     ("!", "a threshold of the address is exceeded"),
 ];
 
@@ -72,7 +73,7 @@ fn ends(mut left: Vec<Span<'static>>, right: Vec<Span<'static>>, width: u16) -> 
 }
 
 fn router_line(app: &App, clock: &str, width: u16) -> Line<'static> {
-    let known = |name: &str| text(get(&app.router, name));
+    let known = |name: &str| crate::text::escape(&text(get(&app.router, name)));
     let mut left = vec![Span::styled("ringway top", STRONG)];
     if !app.router.is_empty() {
         let up = get(&app.router, "uptimeSeconds").as_u64().unwrap_or_default();
@@ -103,11 +104,12 @@ fn figures_line(app: &App, width: u16) -> Line<'static> {
         Span::styled(format!("{}/s", rate(incoming)), STRONG),
         Span::raw("  out "),
         Span::styled(format!("{}/s", rate(outgoing)), STRONG),
+        Span::raw(format!("  delayed {}/s", rate(app.delayed_rate()))),
     ];
-    let counts = [("delayed", "deliveriesDelayed1Sec"), ("stuck", "deliveriesStuck"), ("blocked", "linksBlocked")];
+    let counts = [("stuck", "deliveriesStuck"), ("blocked", "linksBlocked")];
     for (name, attribute) in counts {
         let Some(count) = get(&app.router, attribute).as_f64() else { continue };
-        let style = if count > 0.0 && name != "delayed" { ALARM } else { Style::new() };
+        let style = if count > 0.0 { ALARM } else { Style::new() };
         left.push(Span::styled(format!("  {name} {}", short(count)), style));
     }
     let room = usize::from(width).saturating_sub(length(&left) + 2);
@@ -217,7 +219,7 @@ fn draw_table(frame: &mut Frame<'_>, app: &mut App, area: Rect) {
         let why = match (app.has_sample(), app.total()) {
             (false, _) => "asking the router …",
             (true, 0) => "none",
-            (true, _) => "nothing passes the filter; Esc shows all",
+            (true, _) => "no row matches the filter; press Esc",
         };
         lines.push(Line::styled(why, QUIET));
     }

@@ -46,6 +46,7 @@ pub fn seconds(number: u64) -> String {
 
 /// A text in so many letters: what is too long loses its middle, since both ends of a name tell it from others.
 pub fn fit(text: &str, width: usize) -> String {
+    let text = &crate::text::escape(text);
     let length = text.chars().count();
     if length <= width {
         return text.to_owned();

@@ -7,6 +7,7 @@
 mod app;
 mod draw;
 mod format;
+mod own_traffic;
 mod sample;
 mod table;
 

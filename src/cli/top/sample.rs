@@ -7,6 +7,9 @@ use crate::cli::stat::table::{get, text};
 use crate::config::schema::TYPE_PREFIX;
 use std::collections::HashMap;
 
+/// Ringway's gauge. Its `deliveriesStuck` is cumulative, while qdrouterd's is the gauge.
+const STUCK_NOW: &str = "deliveriesStuckNow";
+
 const ROUTER: &[&str] = &[
     "id",
     "mode",
@@ -21,6 +24,7 @@ const ROUTER: &[&str] = &[
     "deliveriesEgress",
     "deliveriesDelayed1Sec",
     "deliveriesStuck",
+    STUCK_NOW,
     "linksBlocked",
 ];
 const ADDRESS: &[&str] = &[
@@ -53,11 +57,12 @@ const LINK: &[&str] = &[
     "creditWindow",
     "zeroCreditSeconds",
     "deliveriesStuck",
+    STUCK_NOW,
     "acceptedCount",
     "releasedCount",
 ];
 /// What a connection's rates need of its links.
-const LINK_COUNTS: &[&str] = &["identity", "linkDir", "connectionId", "deliveryCount"];
+const LINK_COUNTS: &[&str] = &["identity", "linkDir", "connectionId", "owningAddr", "deliveryCount"];
 const CONNECTION: &[&str] =
     &["identity", "container", "host", "role", "dir", "user", "uptimeSeconds", "lastDlvSeconds"];
 
@@ -74,8 +79,15 @@ pub struct Sample {
 
 impl Sample {
     pub fn take(agent: &mut Agent, view: View) -> Result<Sample, Failure> {
-        let mut query = |kind: &str, attributes: &[&str]| {
-            agent.query_known(&format!("{TYPE_PREFIX}{kind}"), attributes, 0).map(|rows| rows.entities())
+        let mut query = |kind: &str, attributes: &[&str]| -> Result<Vec<Entity>, Failure> {
+            let mut entities = agent.query_known(&format!("{TYPE_PREFIX}{kind}"), attributes, 0)?.entities();
+            super::own_traffic::exclude(agent, kind, &mut entities);
+            for entity in &mut entities {
+                if let Some(stuck) = entity.remove(STUCK_NOW) {
+                    entity.insert("deliveriesStuck".to_owned(), stuck);
+                }
+            }
+            Ok(entities)
         };
         let router = query("router", ROUTER)?.into_iter().next().unwrap_or_default();
         let (entities, links) = match view {
@@ -103,7 +115,7 @@ impl Rates {
     pub fn take(&mut self, sample: &Sample, seconds: f64) {
         self.before = std::mem::take(&mut self.now);
         self.seconds = if self.before.is_empty() { 0.0 } else { seconds };
-        for name in ["deliveriesIngress", "deliveriesEgress"] {
+        for name in ["deliveriesIngress", "deliveriesEgress", "deliveriesDelayed1Sec"] {
             self.count(format!("router {name}"), &sample.router, name);
         }
         let names: &[&str] = match sample.view {
@@ -140,6 +152,11 @@ impl Rates {
     /// Deliveries a second that come into the router, that leave it.
     pub fn of_router(&self) -> [Option<f64>; 2] {
         ["deliveriesIngress", "deliveriesEgress"].map(|name| self.of(&format!("router {name}")))
+    }
+
+    /// Deliveries per second that were settled after more than a second.
+    pub fn delayed(&self) -> Option<f64> {
+        self.of("router deliveriesDelayed1Sec")
     }
 
     pub fn of_entity(&self, view: View, entity: &Entity, name: &str) -> Option<f64> {

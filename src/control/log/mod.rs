@@ -316,10 +316,10 @@ pub fn say(output: &LogOutput, text: &str) {
 
 /// Peers' words come into the log: a line break or an escape of theirs must not make lines or colours of its own.
 fn one_line(line: &mut String, begin: usize) {
-    if line[begin..].chars().any(char::is_control) {
+    if line[begin..].chars().any(crate::text::is_unprintable) {
         let escaped: String = line[begin..]
             .chars()
-            .map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() })
+            .map(|c| if crate::text::is_unprintable(c) { c.escape_default().to_string() } else { c.to_string() })
             .collect();
         line.truncate(begin);
         line.push_str(&escaped);
