@@ -14,7 +14,7 @@ pub mod url;
 use crate::engine::{Direction, Engine, Event, LinkOffer, Settings, Source, Target};
 use crate::ids::{LinkHandle, LinkId, SessionNumber};
 use crate::outcome::Fault;
-use crate::security::Login;
+use crate::security::{ClientExchange, Entropy, Login};
 use crate::time::Time;
 use crate::wire::{PROTOCOL_HEADER_AMQP, PROTOCOL_HEADER_SASL};
 use std::sync::Arc;
@@ -28,6 +28,8 @@ pub struct Client {
     /// None: no SASL layer.
     login: Option<Login>,
     hostname: Option<String>,
+    entropy: Option<Entropy>,
+    exchange: ClientExchange,
 }
 
 impl Client {
@@ -35,7 +37,12 @@ impl Client {
     pub fn new(settings: Settings, login: Option<Login>, now: Time) -> Client {
         let hostname = settings.hostname.clone();
         let engine = Engine::connect(Arc::new(settings), login.is_some(), now);
-        Client { engine, login, hostname }
+        Client { engine, login, hostname, entropy: None, exchange: ClientExchange::default() }
+    }
+
+    /// Enables SCRAM. `entropy` must be fresh random bytes for each connection.
+    pub fn with_entropy(self, entropy: [u8; 24]) -> Client {
+        Client { entropy: Some(entropy), ..self }
     }
 
     /// The next event. The SASL exchange is answered here; all others are the caller's.
@@ -43,8 +50,13 @@ impl Client {
         loop {
             match self.engine.poll_event()? {
                 Event::SaslMechanisms(offered) => self.log_in(&offered),
-                // None of the mechanisms that are chosen here has a second step.
-                Event::SaslChallenge(_) => self.give_up("the peer asked more than the SASL mechanism has"),
+                Event::SaslChallenge(challenge) => match self.exchange.respond(&challenge) {
+                    Ok(response) => {
+                        self.engine.expect_server_proof(self.exchange.proof());
+                        self.engine.sasl_respond(&response);
+                    }
+                    Err(why) => self.give_up(why),
+                },
                 event => return Some(event),
             }
         }
@@ -61,8 +73,10 @@ impl Client {
     }
 
     fn log_in(&mut self, offered: &[String]) {
-        match self.login.clone().unwrap_or_default().begin(offered) {
-            Ok(step) => {
+        match ClientExchange::begin(&self.login.clone().unwrap_or_default(), offered, self.entropy.take()) {
+            Ok((exchange, step)) => {
+                self.engine.expect_server_proof(exchange.proof());
+                self.exchange = exchange;
                 self.engine.sasl_init(step.mechanism, Some(&step.initial_response), self.hostname.as_deref());
             }
             Err(error) => self.give_up(&error.to_string()),

@@ -158,7 +158,7 @@ impl Engine {
     pub fn sasl_init(&mut self, mechanism: &str, initial_response: Option<&[u8]>, hostname: Option<&str>) {
         if self.phase == Phase::SaslRest && self.is_initiator {
             self.write_sasl(&SaslFrame::Init(sasl::Init { mechanism, initial_response, hostname }));
-            self.phase = Phase::SaslOutcome;
+            self.proceed(Phase::SaslOutcome);
         }
     }
 
@@ -166,7 +166,7 @@ impl Engine {
     pub fn sasl_respond(&mut self, response: &[u8]) {
         if self.phase == Phase::SaslRest && self.is_initiator {
             self.write_sasl(&SaslFrame::Response(sasl::Response { response }));
-            self.phase = Phase::SaslOutcome;
+            self.proceed(Phase::SaslOutcome);
         }
     }
 

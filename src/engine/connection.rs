@@ -48,6 +48,8 @@ pub(super) enum Phase {
     HeaderAfterSasl,
     /// Headers are exchanged, the peer's open is awaited.
     Opening,
+    /// The peer's open has arrived. Input is paused until the driver admits the connection.
+    Admission,
     Open,
     /// Ours is out; all but the peer's close is swallowed.
     CloseSent,
@@ -117,6 +119,7 @@ pub struct Engine {
     pub(super) sasl_steps: u8,
     /// What the peer's open is refused with.
     pub(super) refusal: Option<Fault>,
+    pub(super) gate: super::gate::Gate,
     pub(super) remote: Remote,
 
     pub(super) input: Input,
@@ -196,6 +199,7 @@ impl Engine {
             close_reason: None,
             sasl_steps: 0,
             refusal: None,
+            gate: Default::default(),
             remote: Remote {
                 max_frame_size: crate::limits::MAX_FRAME_SIZE_MIN as usize,
                 channel_max: u16::MAX,
@@ -315,7 +319,7 @@ impl Engine {
     /// Whether the driver should go on reading: false while input rests (for the driver's word on SASL, or while the
     /// peer doesn't read its output) and enough of it is here. Look again after each command and transmit.
     pub fn wants_input(&self) -> bool {
-        let rests = self.phase == Phase::SaslRest || self.is_input_resting();
+        let rests = self.awaits_driver() || self.is_input_resting();
         !(rests && self.input.len() >= INPUT_REST_BYTES || self.is_reading_paused())
     }
 
@@ -584,7 +588,7 @@ impl Engine {
             Phase::Header | Phase::HeaderAfterSasl => {
                 return if self.read_protocol_header() || self.is_closed() { Ok(None) } else { Err(Stop::Rest) };
             }
-            Phase::SaslRest | Phase::Done => return Err(Stop::Rest),
+            Phase::SaslRest | Phase::Admission | Phase::Done => return Err(Stop::Rest),
             Phase::SaslInit | Phase::SaslResponse | Phase::SaslMechanisms | Phase::SaslOutcome => {}
             Phase::Opening | Phase::Open | Phase::CloseSent => {}
         }
@@ -702,6 +706,11 @@ impl Engine {
     fn fail(&mut self, violation: Violation) {
         let error = Error::new(violation.condition, &violation.description);
         match violation.at {
+            Where::Link(link)
+                if self.gate.closes_on_oversize && violation.condition == fault::MESSAGE_SIZE_EXCEEDED =>
+            {
+                self.close_for_oversize(link)
+            }
             Where::Link(link) => self.detach_link(link, true, Some(&error)),
             Where::Session(channel) => self.end_session(channel, Some(&error)),
             Where::Connection => {

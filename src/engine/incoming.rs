@@ -143,6 +143,7 @@ fn on_transfer_first(
     state.credit -= 1;
     let bytes = payload.len();
     if bytes as u64 > state.max_message_size {
+        session.oversize = Some(delivery_id);
         return violation(fault::MESSAGE_SIZE_EXCEEDED, "the message exceeds max-message-size");
     }
     let channel = state.channel;
@@ -189,6 +190,7 @@ fn on_transfer_more(
     partial.settled |= transfer.settled.unwrap_or(false);
     partial.bytes += payload.len() as u64;
     if !transfer.aborted && partial.bytes > state.max_message_size {
+        session.oversize = Some(delivery_id);
         return Err(Violation::link(link, fault::MESSAGE_SIZE_EXCEEDED, "the message exceeds max-message-size"));
     }
     let ends = transfer.aborted || !transfer.more;

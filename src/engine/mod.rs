@@ -19,6 +19,7 @@
 
 pub mod event;
 pub use event::*;
+pub(crate) use gate::Limits;
 
 mod attach;
 mod connect;
@@ -28,6 +29,7 @@ mod due;
 mod extension;
 mod fault;
 mod flow;
+mod gate;
 mod incoming;
 mod input;
 mod link;

@@ -59,8 +59,12 @@ impl Engine {
         // Half of what the peer allows, so that a slow network doesn't end the connection (section 2.4.5).
         self.remote.heartbeat = (idle > 0).then(|| Duration::from_micros(u64::from(idle) * 500));
         self.remote.container_id = Some(open.container_id.into());
-        self.write_open();
-        self.phase = Phase::Open;
+        if self.gate.defers_open {
+            self.phase = Phase::Admission;
+        } else {
+            self.write_open();
+            self.phase = Phase::Open;
+        }
         let (product, version) = product_and_version(open.properties);
         let kept = open.properties.filter(|properties| properties.len() <= KEPT_PROPERTIES_BYTES_MAX);
         Ok(Event::Opened(Box::new(RemoteOpen {
@@ -95,7 +99,7 @@ impl Engine {
             container_id: &settings.container_id,
             hostname: settings.hostname.as_deref(),
             max_frame_size: settings.max_frame_size.max(MAX_FRAME_SIZE_MIN),
-            channel_max: settings.channel_max,
+            channel_max: self.announced_channel_max(),
             idle_time_out: (idle > 0).then_some(idle),
             offered_capabilities: Symbols::names(settings.capabilities),
             desired_capabilities: Symbols::names(settings.capabilities),
@@ -124,7 +128,7 @@ impl Engine {
         match self.phase {
             Phase::CloseSent | Phase::Done => return,
             // A refusal is an open and then a close (section 2.4.3).
-            Phase::Opening => self.write_open(),
+            Phase::Opening | Phase::Admission => self.write_open(),
             Phase::Open => {
                 for channel in 0..self.sessions.len() {
                     self.write_dispositions(channel as u16);
@@ -149,7 +153,7 @@ impl Engine {
             self.phase = Phase::Done;
             return;
         }
-        self.phase = phase;
+        self.proceed(phase);
         self.held.break_promises();
         self.drop_sessions();
         let links: Vec<_> = self.links.iter().map(|(link, _)| link).collect();
@@ -240,7 +244,7 @@ impl Engine {
     }
 
     fn heartbeat_deadline(&self) -> Option<Time> {
-        self.remote.heartbeat.map(|interval| self.last_output + interval)
+        self.remote.heartbeat.filter(|_| self.open_sent).map(|interval| self.last_output + interval)
     }
 }
 
@@ -248,6 +252,9 @@ impl Engine {
     /// Takes the end of the stream into account once all input before it was.
     pub(super) fn meet_end_of_stream(&mut self) {
         self.due.end_of_stream = false;
+        if self.postpones_end_of_stream() {
+            return;
+        }
         if !self.is_closed() {
             self.close_reason
                 .get_or_insert(Fault::connection(fault::FRAMING_ERROR, "the stream ended without a close"));

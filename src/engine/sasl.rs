@@ -3,7 +3,7 @@
 //! The mechanisms themselves are the driver's: it hears `SaslInit` and `SaslResponse` and answers; input rests until
 //! it did.
 
-use super::connection::{Engine, Phase};
+use super::connection::{Engine, Phase, Queued};
 use super::fault::{self, Violation};
 use super::*;
 use crate::limits::SASL_STEPS_MAX;
@@ -36,15 +36,18 @@ impl Engine {
                 self.write_bytes(&PROTOCOL_HEADER_AMQP);
                 self.phase = Phase::Opening;
             }
+            PROTOCOL_HEADER_SASL if before_sasl && self.gate.defers_mechanisms => {
+                self.write_bytes(&PROTOCOL_HEADER_SASL);
+                self.phase = Phase::SaslRest;
+                self.due.queue.push_back(Queued::Event(Event::SaslMechanisms(Vec::new())));
+            }
             PROTOCOL_HEADER_SASL if before_sasl && !self.settings.sasl_mechanisms.is_empty() => {
                 self.write_bytes(&PROTOCOL_HEADER_SASL);
-                let settings = self.settings.clone();
-                let names: Vec<&str> = settings.sasl_mechanisms.iter().map(String::as_str).collect();
-                let mechanisms = sasl::Mechanisms { sasl_server_mechanisms: Symbols::names(&names) };
-                self.write_sasl(&SaslFrame::Mechanisms(mechanisms));
-                self.phase = Phase::SaslInit;
+                self.phase = Phase::SaslRest;
+                self.offer_mechanisms(&self.settings.clone().sasl_mechanisms);
             }
             _ => {
+                self.gate.has_skipped_sasl = header == PROTOCOL_HEADER_AMQP;
                 self.refuse_protocol();
                 return false;
             }
@@ -72,7 +75,8 @@ impl Engine {
         }
         match (SaslFrame::decode(body)?, self.phase) {
             (SaslFrame::Init(init), Phase::SaslInit) => {
-                if !self.settings.sasl_mechanisms.iter().any(|mechanism| mechanism == init.mechanism) {
+                let is_offered = self.settings.sasl_mechanisms.iter().any(|mechanism| mechanism == init.mechanism);
+                if !is_offered && !self.gate.defers_mechanisms {
                     self.sasl_fail(Fault::connection(fault::NOT_ALLOWED, "a mechanism that wasn't offered"));
                     return Ok(None);
                 }
@@ -105,7 +109,12 @@ impl Engine {
                 Ok(Some(Event::SaslChallenge(challenge.challenge.to_vec())))
             }
             (SaslFrame::Outcome(outcome), Phase::SaslOutcome) => {
-                self.on_sasl_outcome(outcome.code);
+                match self.gate.proof.check(outcome.additional_data.unwrap_or_default()) {
+                    Err(why) if outcome.code == sasl::CODE_OK => {
+                        self.break_off(Fault::connection("amqp:unauthorized-access", why))
+                    }
+                    _ => self.on_sasl_outcome(outcome.code),
+                }
                 Ok(None)
             }
             _ => Err(Violation::connection(fault::NOT_ALLOWED, "a SASL frame out of turn")),
@@ -132,7 +141,7 @@ impl Engine {
     pub fn sasl_challenge(&mut self, challenge: &[u8]) {
         if self.phase == Phase::SaslRest && !self.is_initiator {
             self.write_sasl(&SaslFrame::Challenge(sasl::Challenge { challenge }));
-            self.phase = Phase::SaslResponse;
+            self.proceed(Phase::SaslResponse);
         }
     }
 
@@ -144,7 +153,31 @@ impl Engine {
         if !ok {
             return self.sasl_fail(Fault::connection("amqp:unauthorized-access", "authentication failed"));
         }
-        self.write_sasl(&SaslFrame::Outcome(sasl::Outcome { code: sasl::CODE_OK, additional_data: None }));
-        self.phase = Phase::HeaderAfterSasl;
+        self.sasl_accept(None);
+    }
+
+    /// Sends the server's mechanisms.
+    pub(crate) fn offer_mechanisms(&mut self, names: &[String]) {
+        if self.phase == Phase::SaslRest {
+            let names: Vec<&str> = names.iter().map(String::as_str).collect();
+            self.write_sasl(&SaslFrame::Mechanisms(sasl::Mechanisms {
+                sasl_server_mechanisms: Symbols::names(&names),
+            }));
+            self.proceed(Phase::SaslInit);
+        }
+    }
+
+    /// Ends the exchange successfully, with the mechanism's last message if it has one.
+    pub(crate) fn sasl_accept(&mut self, additional_data: Option<&[u8]>) {
+        if self.phase == Phase::SaslRest {
+            self.write_sasl(&SaslFrame::Outcome(sasl::Outcome { code: sasl::CODE_OK, additional_data }));
+            self.proceed(Phase::HeaderAfterSasl);
+        }
+    }
+
+    /// Ends the exchange and the connection with a temporary failure, which invites the client to try again.
+    pub(crate) fn sasl_unavailable(&mut self) {
+        self.write_sasl(&SaslFrame::Outcome(sasl::Outcome { code: sasl::CODE_SYS_TEMP, additional_data: None }));
+        self.break_off(Fault::connection(fault::RESOURCE_LIMIT_EXCEEDED, "the credentials could not be checked"));
     }
 }

@@ -65,6 +65,8 @@ pub(super) struct Pending {
 pub(super) struct Session {
     /// We sent our end: all but the peer's end is swallowed.
     pub end_sent: bool,
+    /// The latest delivery that exceeded its link's message size.
+    pub oversize: Option<u32>,
     /// We began it; the peer's begin is to come.
     pub awaits_begin: bool,
     /// Links of ours that the peer has still to attach, in the order of our attaches.
@@ -142,6 +144,7 @@ impl Session {
     ) -> Session {
         Session {
             end_sent: false,
+            oversize: None,
             awaits_begin: false,
             pending: VecDeque::new(),
             next_incoming_id: begin.next_outgoing_id,
@@ -234,7 +237,9 @@ impl Engine {
         if let Some(channel) = begin.remote_channel {
             return self.on_begin_answer(remote_channel, channel, begin);
         }
-        let is_refused = self.settings.memory.is_full();
+        let is_denied = self.is_at_session_limit();
+        self.gate.breaches.sessions += u32::from(is_denied);
+        let is_refused = is_denied || self.settings.memory.is_full();
         if is_refused && self.ends_awaited >= ENDS_AWAITED_MAX {
             return Err(Violation::connection(fault::RESOURCE_LIMIT_EXCEEDED, "too many ends are not answered"));
         }
@@ -255,7 +260,10 @@ impl Engine {
         };
         self.write_frame(channel, &Performative::Begin(answer));
         if is_refused {
-            let why = "the router has no memory left for another session";
+            let why = match is_denied {
+                true => "session disallowed by local policy",
+                false => "the router has no memory left for another session",
+            };
             return Err(Violation::session(channel, fault::RESOURCE_LIMIT_EXCEEDED, why));
         }
         Ok(())

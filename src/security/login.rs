@@ -49,6 +49,11 @@ impl Login {
 
     /// Chooses: EXTERNAL where only that was asked for, PLAIN (RFC 4616) with credentials, else ANONYMOUS (RFC 4505).
     pub fn begin(&self, offered: &[String]) -> Result<LoginStep, LoginError> {
+        self.choose(offered, false)
+    }
+
+    /// As [`Login::begin`]. Over TLS and without a password, EXTERNAL is chosen if the server offers it.
+    pub(crate) fn choose(&self, offered: &[String], is_encrypted: bool) -> Result<LoginStep, LoginError> {
         let may = |mechanism: &str| {
             let wanted = self.mechanisms.as_ref();
             let wanted = wanted.is_none_or(|names| names.iter().any(|name| name.eq_ignore_ascii_case(mechanism)));
@@ -60,7 +65,7 @@ impl Login {
             let initial_response = ["", user, password].join("\0").into_bytes();
             return Ok(LoginStep { mechanism: "PLAIN", initial_response });
         }
-        if by_name && may("EXTERNAL") {
+        if (by_name || is_encrypted && self.password.is_none()) && may("EXTERNAL") {
             return Ok(LoginStep { mechanism: "EXTERNAL", initial_response: user.as_bytes().to_vec() });
         }
         // A user with a password means to be that user: letting it in as nobody would surprise it.

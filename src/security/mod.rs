@@ -9,9 +9,21 @@
 //! challenges. A mechanism that wasn't offered is a failed outcome (AMQP 1.0, section 5.3.3.2), never silence.
 
 mod channel;
+mod initiator;
 mod login;
+mod scram;
+mod server;
+mod users;
+
 pub(crate) use channel::TlsInfo;
+pub(crate) use initiator::ClientExchange;
 pub use login::{Login, LoginError, LoginStep};
+pub(crate) use scram::{Entropy, ITERATIONS};
+pub(crate) use server::{PasswordCheck, Reply};
+pub(crate) use users::Users;
+
+/// The user of a connection that has not logged in.
+pub(crate) const ANONYMOUS_USER: &str = "anonymous";
 
 /// What to answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -52,7 +64,7 @@ impl Exchange {
         match self {
             // Without an initial response ANONYMOUS would be owed a challenge by the letter of RFC 4505; clients that
             // send none mean an empty one, and routers before took it so.
-            Exchange::Anonymous => Step::Accepted { user: "anonymous".to_owned() },
+            Exchange::Anonymous => Step::Accepted { user: ANONYMOUS_USER.to_owned() },
             Exchange::Unknown => Step::Refused,
         }
     }

@@ -241,6 +241,25 @@ pub fn to<'s>(message: impl Into<Bytes<'s>>, scratch: &'s mut [u8]) -> Result<Op
     }
 }
 
+/// Returns whether a message's `user-id` is absent, empty or `user`. [`WireError::Truncated`] asks for more bytes.
+pub(crate) fn is_from<'a>(message: impl Into<Bytes<'a>>, complete: bool, user: &str) -> Result<bool, WireError> {
+    let message = message.into();
+    let mut cursor = Cursor::new(message);
+    let properties = Properties::find_from(&mut cursor, message, Property::UserId as usize + 1)?;
+    if properties.is_none() && !complete && cursor.at_end() {
+        return Err(WireError::Truncated);
+    }
+    let Some(field) = properties.and_then(|properties| properties.get(Property::UserId)) else { return Ok(true) };
+    // Only a field that straddles two buffers is copied. Its constructor and length take at most five bytes.
+    let scratch_len = if field.contiguous().is_some() { 0 } else { user.len() + 5 };
+    let mut scratch = smallvec::SmallVec::<[u8; 128]>::from_elem(0, scratch_len);
+    Ok(match field.value(&mut scratch) {
+        Ok(Value::Null) => true,
+        Ok(Value::Binary(id)) => id.is_empty() || id == user.as_bytes(),
+        _ => false,
+    })
+}
+
 /// How long a message is at least when more can be told of its annotations and its `to` than now, where that is too little:
 /// [`WireError::Truncated`].
 pub fn needed(message: &Payload) -> usize {

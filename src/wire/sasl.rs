@@ -35,6 +35,26 @@ pub struct Outcome<'a> {
     pub additional_data: Option<&'a [u8]>,
 }
 
+/// What a client requires of a successful outcome. With SCRAM the server must prove that it knows the password too.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub(crate) enum ServerProof {
+    #[default]
+    NotNeeded,
+    /// The exchange is incomplete, so no success can be genuine.
+    Premature,
+    Expected(Vec<u8>),
+}
+
+impl ServerProof {
+    pub fn check(&self, data: &[u8]) -> Result<(), &'static str> {
+        match self {
+            ServerProof::NotNeeded => Ok(()),
+            ServerProof::Expected(proof) if bool::from(subtle::ConstantTimeEq::ct_eq(&proof[..], data)) => Ok(()),
+            _ => Err("authentication failed: the server did not prove that it knows the password"),
+        }
+    }
+}
+
 pub const CODE_OK: u8 = 0;
 /// The credentials were refused.
 pub const CODE_AUTH: u8 = 1;

@@ -8,6 +8,9 @@ use super::{descriptor, WireError};
 /// A line is cut at about this many bytes.
 pub const LINE_BYTES_MAX: usize = 4096;
 
+/// Fields of SASL frames that hold a password, or enough to guess one offline.
+const SECRET_FIELDS: [&str; 4] = ["initial-response", "response", "challenge", "additional-data"];
+
 /// Writes e.g. `[0]: -> @transfer(20) [handle=0, delivery-id=7, delivery-tag=b"\x00"] (134)`: channel, the caller's mark of direction,
 /// performative, and bytes of payload: those behind the performative in `body` and `payload_bytes` more.
 pub fn frame(out: &mut String, mark: &str, channel: u16, body: &[u8], payload_bytes: usize) {
@@ -137,6 +140,10 @@ fn sequence(line: &mut Line<'_>, elements: Elements<'_>, names: &[&str], depth: 
         separator = ", ";
         if let Some(name) = name {
             write!(line, "{name}=")?;
+            if SECRET_FIELDS.contains(name) {
+                line.write_str("<hidden>")?;
+                continue;
+            }
         }
         element(line, value, depth)?;
     }
