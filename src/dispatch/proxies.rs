@@ -407,6 +407,9 @@ impl Dispatch {
             if attaching.is_anonymous() {
                 self.router.credit_given_elsewhere(attached.link);
             }
+            if port.connection == ConnectionId::ROUTER {
+                self.router.set_charging(attached.link, crate::routing::Charging::Never);
+            }
             Accepted {
                 link: attached.link,
                 sender_settle_mode: attached.sender_settle_mode,

@@ -84,6 +84,9 @@ impl Dispatch {
 
     /// What is to be said of links that don't go on.
     pub(super) fn report_links(&mut self) {
+        while let Some(report) = self.router.poll_drop_report() {
+            self.notify(super::Notification::Warning(report.to_string()));
+        }
         while let Some(notice) = self.router.poll_notice() {
             let (Notice::Blocked { link, .. } | Notice::Stuck { link }) = notice;
             let Some(port) = self.router.port(link) else { continue };

@@ -1,6 +1,7 @@
 //! An address: who sends to it, who consumes from it, and what waits for room.
 
 use crate::ids::LinkId;
+use crate::routing::backlog::Backlog;
 use crate::routing::counters::Counters;
 use crate::routing::credit::{AddressCredit, ConsumerSlot, CreditSettings, SenderSlot};
 use crate::routing::delivery::List;
@@ -26,6 +27,7 @@ pub struct Address {
     consumer_slots: Vec<LinkId>,
     /// Deliveries that no consumer had room for, in the order of their arrival.
     pub waiting: List,
+    pub backlog: Backlog,
     /// Consumers that can take a delivery now (multicast: and have one waiting).
     pub candidates: Candidates,
     /// In the router's list of addresses with work to do.
@@ -66,6 +68,7 @@ impl Address {
             sender_slots: Vec::new(),
             consumer_slots: Vec::new(),
             waiting: List::EMPTY,
+            backlog: Backlog::default(),
             candidates: Candidates::new(treatment),
             has_work: false,
             drains: 0,

@@ -239,6 +239,7 @@ impl Router {
         if address.gets_work() {
             self.work.push_back(id);
         }
+        self.queued(slot);
     }
 
     /// No consumer gets a delivery that is in no consumer's list: its sender hears why.
@@ -253,6 +254,7 @@ impl Router {
 
     /// A delivery has no consumer's side any more: what is here of it goes, what comes will.
     pub(super) fn drop_rest(&mut self, slot: Slot) {
+        self.leave_backlog(slot);
         self.unbuffer(slot);
         let record = &mut self.deliveries[slot];
         let never_copied = record.kind == Kind::Message && record.stage == Stage::Buffering;
@@ -321,6 +323,8 @@ impl Router {
                 self.packer.append(&mut self.deliveries[slot].payload, payload);
                 if stage == Stage::Buffering {
                     self.buffer(slot, bytes);
+                } else {
+                    self.grew(slot, bytes);
                 }
             }
             (Stage::Assigned, Kind::Message) => {
@@ -443,5 +447,8 @@ impl Router {
             address.counters.dropped_presettled += 1;
         }
         self.totals.dropped_presettled += 1;
+        if !record.is(CUT) {
+            self.log_loss(record.address, super::backlog::Loss::Dropped);
+        }
     }
 }

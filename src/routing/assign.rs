@@ -88,10 +88,19 @@ impl Router {
             session.parked.push(link_id);
             park(address, link.consumer_mut()?);
         };
+        let slot = if multicast { link.consumer()?.queue.head } else { address.waiting.head };
+        self.assign(id, link_id, slot)
+    }
+
+    /// Assigns a waiting delivery or copy to a consumer that has room. Returns the command that sends it.
+    #[inline]
+    pub(super) fn assign(&mut self, id: AddressId, link_id: LinkId, slot: Slot) -> Option<Output> {
+        self.leave_backlog(slot);
+        let (address, link) = (self.addresses.get_mut(id)?, self.links.get_mut(link_id)?);
+        let multicast = address.treatment == Treatment::Multicast;
         let (port, mode) = (link.port, link.sender_settle_mode);
         let End::Consumer(consumer) = &mut link.end else { return None };
         let queue = if multicast { &mut consumer.queue } else { &mut address.waiting };
-        let slot = queue.head;
         self.deliveries.unlink(By::Consumer, queue, slot);
         let more = !multicast || !consumer.queue.is_empty();
 
@@ -159,6 +168,7 @@ impl Router {
             fixed.left_waiting(1);
             self.mark_dirty(link_id);
         }
+        self.push_work(address_id);
     }
 
     /// A `SendMore` or `SendAbort` goes out: the engine may be done with the delivery now.
@@ -255,6 +265,7 @@ impl Router {
             self.sent(slot);
             return;
         }
+        self.part_sent(slot);
         let record = &mut self.deliveries[slot];
         if record.kind == Kind::Copy {
             self.copy_sent_some(slot, bytes);
@@ -321,9 +332,12 @@ impl Router {
         let record = &mut self.deliveries[slot];
         record.unreleased = 0;
         record.payload = Payload::new();
+        let held_message = !record.is(SENT);
         record.set(SENT);
         let message = record.parent();
         self.deliveries.copy_holds_less(slot);
-        self.copy_is_out(message);
+        if held_message {
+            self.copy_is_out(message);
+        }
     }
 }

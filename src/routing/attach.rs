@@ -87,6 +87,11 @@ impl Router {
         if address.senders.is_empty() && address.consumers.is_empty() {
             (address.ingress_rate, address.egress_rate) = (Rate::since(now), Rate::since(now));
         }
+        if !self.backlogs.skips_subscribers() {
+            address.credit.keep_copies(super::backlog::CHECK_PERIOD);
+        }
+        address.credit.tick(now);
+        address.timer_due = true;
         let list = match attach.direction {
             Direction::Incoming => {
                 link.end = End::Sender(Sender::new(address.join_sender(id, capacity)));

@@ -136,13 +136,13 @@ impl Router {
             return address.credit.excuse(slot);
         }
         address.credit.set_aside(slot);
-        if let Some(link_id) = link_id {
+        if let Some(link_id) = link_id.filter(|_| self.backlogs.skips_subscribers()) {
             self.set_aside(link_id);
         }
     }
 
     /// Whether a consumer's link is taken by a delivery all of which that came was sent: its sender is the slow one.
-    fn waits_for_sender(&self, link_id: LinkId) -> bool {
+    pub(super) fn waits_for_sender(&self, link_id: LinkId) -> bool {
         let consumer = self.links.get(link_id).and_then(|link| link.consumer());
         consumer.and_then(|consumer| consumer.busy).is_some_and(|copy| {
             let record = &self.deliveries[copy];
@@ -176,7 +176,7 @@ impl Router {
     pub(super) fn work_done(&mut self, id: AddressId) {
         let Some(address) = self.addresses.get_mut(id) else { return };
         address.has_work = false;
-        if address.timer.is_none() || std::mem::take(&mut address.timer_due) {
+        if std::mem::take(&mut address.timer_due) || address.timer.is_none() || address.credit.delays_first_flow() {
             let at = address.credit.poll_timeout();
             if let Some(at) = at.filter(|at| address.timer.is_none_or(|timer| *at < timer)) {
                 address.timer = Some(at);

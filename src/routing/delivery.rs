@@ -77,7 +77,7 @@ pub const OUT_WIRE: u16 = 1 << 9;
 pub const COUNTED: u16 = 1 << 10;
 /// With CREDIT: it counts in its sender's `unsettled`, else in its `waiting`.
 pub const PASSED: u16 = 1 << 11;
-/// Of a copy: all of it went out.
+/// Of a copy: it no longer holds up its message. All of it went out, or it is charged to a backlog.
 pub const SENT: u16 = 1 << 12;
 /// Of a delivery to one consumer, the same bit: that one's engine says that nothing of it was sent, and its link ends.
 pub const UNSENT: u16 = SENT;
@@ -85,6 +85,8 @@ pub const UNSENT: u16 = SENT;
 pub const BUFFERED: u16 = 1 << 13;
 /// It went out settled.
 pub const SENT_SETTLED: u16 = 1 << 14;
+/// Of a waiting delivery or copy, the same bit: it is charged to its destination's backlog.
+pub const BACKLOGGED: u16 = SENT_SETTLED;
 
 /// It counts as stuck.
 pub const STUCK: u16 = 1 << 15;

@@ -69,7 +69,7 @@ impl Router {
             hold!(record.kind != Kind::Free && record.kind != Kind::Copy, "delivery {slot} isn't a sender's");
             hold!(listed.insert(slot), "delivery {slot} is listed twice");
             len += 1;
-            waiting += u32::from(record.is(CREDIT) && !record.is(PASSED));
+            waiting += u32::from(record.is(CREDIT) && !record.is(PASSED) && !record.is_backlogged());
         }
         hold!(len == sender.deliveries.len, "{id:?}: {len} deliveries, {} counted", sender.deliveries.len);
         if let Some(fixed) = &sender.fixed {
@@ -103,6 +103,7 @@ impl Router {
         }
         let queue: Vec<Slot> = self.deliveries.list(By::Consumer, &consumer.queue).collect();
         hold!(queue.len() == consumer.queue.len as usize, "{id:?}: queue miscounted");
+        self.check_backlog(&consumer.queue, &consumer.backlog)?;
         for slot in &queue {
             let record = &self.deliveries[*slot];
             hold!(record.kind == Kind::Copy && record.stage == Stage::Waiting, "delivery {slot} isn't a waiting copy");
@@ -135,6 +136,7 @@ impl Router {
         hold!(!address.has_work, "{}: work is left", address.rest);
         let waiting: Vec<Slot> = self.deliveries.list(By::Consumer, &address.waiting).collect();
         hold!(waiting.len() == address.waiting.len as usize, "{}: waiting miscounted", address.rest);
+        self.check_backlog(&address.waiting, &address.backlog)?;
         for slot in &waiting {
             let record = &self.deliveries[*slot];
             hold!(record.address == id && record.stage == Stage::Waiting, "delivery {slot} doesn't wait here");

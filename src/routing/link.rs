@@ -2,6 +2,7 @@
 
 use crate::ids::{AddressId, ConnectionId, Port};
 use crate::link::{ReceiverSettleMode, SenderSettleMode};
+use crate::routing::backlog::{Backlog, Charging};
 use crate::routing::blocked::Told;
 use crate::routing::connection::SessionSlot;
 use crate::routing::counters::Counters;
@@ -53,6 +54,7 @@ pub struct Sender {
     pub slot: SenderSlot,
     /// An anonymous sender's credit.
     pub fixed: Option<FixedCredit>,
+    pub(super) charging: Charging,
     pub activity: Activity,
     /// In the list of anonymous senders whose credit is to be looked at.
     pub dirty: bool,
@@ -66,6 +68,7 @@ pub struct Consumer {
     pub unsettled: List,
     /// Copies of multicast messages that wait for its credit.
     pub queue: List,
+    pub backlog: Backlog,
     pub activity: Activity,
     pub slot: ConsumerSlot,
     pub candidate: Candidate,
@@ -94,11 +97,23 @@ pub struct Consumer {
 impl Sender {
     /// A sender to an address, where its credit has this slot.
     pub fn new(slot: SenderSlot) -> Sender {
-        Sender { deliveries: List::EMPTY, slot, fixed: None, activity: Activity::default(), dirty: false, ended: false }
+        Sender {
+            deliveries: List::EMPTY,
+            slot,
+            fixed: None,
+            charging: Charging::Never,
+            activity: Activity::default(),
+            dirty: false,
+            ended: false,
+        }
     }
 
     pub fn anonymous(capacity: u32) -> Sender {
-        Sender { fixed: Some(FixedCredit::new(capacity)), ..Sender::new(SenderSlot::ANONYMOUS) }
+        Sender {
+            fixed: Some(FixedCredit::new(capacity)),
+            charging: Charging::OnStall,
+            ..Sender::new(SenderSlot::ANONYMOUS)
+        }
     }
 }
 
@@ -108,6 +123,7 @@ impl Consumer {
         Consumer {
             unsettled: List::EMPTY,
             queue: List::EMPTY,
+            backlog: Backlog::default(),
             activity: Activity::default(),
             slot,
             candidate,

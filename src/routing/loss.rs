@@ -6,7 +6,7 @@ use crate::link::Direction;
 use crate::outcome::State;
 use crate::routing::connection::Session;
 use crate::routing::delivery::{By, Kind, Slot, Stage, NONE};
-use crate::routing::delivery::{COMPLETE, COUNTED, CUT, OPEN, OUT_SETTLED, SENDING, SENT_SETTLED, SETTLED, UNSENT};
+use crate::routing::delivery::{COMPLETE, COUNTED, CUT, OPEN, OUT_SETTLED, SENDING, SENT_SETTLED, UNSENT};
 use crate::routing::link::{End, Link};
 use crate::routing::router::Router;
 use crate::time::Time;
@@ -47,7 +47,7 @@ impl Router {
         }
     }
 
-    fn end_link(&mut self, link_id: LinkId) {
+    pub(super) fn end_link(&mut self, link_id: LinkId) {
         let Some(link) = self.links.get_mut(link_id) else { return };
         let (connection, position, session) = (link.port.connection, link.connection_position, link.session_slot);
         let moved = self.connections.detach(connection, position, session);
@@ -70,6 +70,7 @@ impl Router {
             if self.addresses.get(id).is_some_and(|address| address.is_unused()) {
                 self.remove_address(id);
             }
+            self.push_work(id);
         }
     }
 
@@ -105,7 +106,7 @@ impl Router {
         self.connections.leave_session(link.port.connection, link.session_slot);
     }
 
-    /// A sender's deliveries: what is incomplete or unsettled and waits goes, since there is nobody to tell.
+    /// A sender's deliveries: incomplete ones are aborted, complete ones are still delivered.
     fn end_sender(&mut self, link_id: LinkId) {
         let Some(link) = self.links.get_mut(link_id) else { return };
         let address = link.address;
@@ -140,10 +141,9 @@ impl Router {
             self.tell_consumer(slot, None, true);
             return;
         }
-        let settled = record.is(SETTLED);
         match (record.stage, record.kind) {
-            (Stage::Waiting, _) if !settled => self.drop_waiting(slot),
-            (Stage::Assigned, Kind::Message) if !settled => self.drop_waiting_copies(slot),
+            (Stage::Waiting, _) => self.keep_orphan(slot),
+            (Stage::Assigned, Kind::Message) => self.each_waiting_copy(slot, Router::keep_orphan),
             _ => self.review(slot),
         }
     }
@@ -155,8 +155,7 @@ impl Router {
             if copy == NONE {
                 break;
             }
-            self.rank_outcome(copy, Some(State::RELEASED));
-            self.drop_copy(copy);
+            self.miss_copy(copy);
         }
         loop {
             let Some(consumer) = self.links.get_mut(link_id).and_then(|link| link.consumer_mut()) else { return };

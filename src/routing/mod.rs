@@ -25,6 +25,7 @@ mod address;
 mod arrival;
 mod assign;
 mod attach;
+mod backlog;
 mod blocked;
 mod connection;
 mod counters;
@@ -53,6 +54,8 @@ mod table;
 mod views;
 mod waiting;
 
+pub use backlog::BacklogSettings;
+pub(crate) use backlog::Charging;
 pub use blocked::Notice;
 pub use counters::Counters;
 pub use direct::{Inlet, Passed, Told};

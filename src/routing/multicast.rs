@@ -1,7 +1,7 @@
 //! Multicast: a copy for each consumer, one outcome for the sender.
 //!
-//! A message's copies are made when it is complete or large enough to stream. An unsettled message has a copy for
-//! every consumer that takes part (it gave credit, and isn't set aside); a settled one for those that have room now, the others miss it, counted.
+//! A message's copies are made when it is complete or large enough to stream. Every subscriber gets one, which
+//! waits for its credit (see `backlog`). With `multicastStallSeconds`, a subscriber that is set aside misses it instead.
 //! The sender's outcome is the highest of the copies', once all have one: rejected before accepted before others
 //! before modified before released.
 
@@ -33,12 +33,12 @@ impl Router {
     /// Makes a message's copies.
     pub(super) fn fan_out(&mut self, message: Slot) {
         let id = self.deliveries[message].address;
-        let settled = self.deliveries[message].is(SETTLED);
+        let mut is_packed = false;
         let consumers = self.addresses.get(id).map_or(0, |address| address.consumers.len());
         self.steps += STEPS_A_COPY * consumers as u64;
         let record = &mut self.deliveries[message];
         record.stage = Stage::Assigned;
-        let payload = std::mem::take(&mut record.payload);
+        let mut payload = std::mem::take(&mut record.payload);
         if !record.is(COMPLETE | CUT) {
             self.note_under_way(message);
         }
@@ -47,16 +47,15 @@ impl Router {
             let Some(link) = self.links.get_mut(link_id) else { continue };
             let Some(consumer) = link.consumer() else { continue };
             let Some(address) = self.addresses.get_mut(id) else { break };
-            if !address.credit.is_active(consumer.slot) {
+            if self.backlogs.skips_subscribers() && !address.credit.is_active(consumer.slot) {
+                self.count_missed(link_id, message);
                 continue;
             }
             if at > 0 && self.settings.sabotage.meets(Sabotage::MissCopy, self.totals.deliveries as u32) {
                 continue;
             }
-            if settled && consumer.room() <= consumer.queue.len {
-                address.credit.consumer_missed(consumer.slot);
-                self.count_missed(link_id, message);
-                continue;
+            if consumer.backlog.is_open() && !std::mem::replace(&mut is_packed, true) {
+                self.pack_for_backlog(&mut payload);
             }
             self.make_copy(message, link_id, payload.clone());
         }
@@ -92,6 +91,7 @@ impl Router {
             address.counters.missed += 1;
         }
         self.totals.missed += 1;
+        self.log_loss(self.deliveries[message].address, super::backlog::Loss::Missed);
     }
 
     fn make_copy(&mut self, message: Slot, link_id: LinkId, payload: Payload) {
@@ -118,6 +118,7 @@ impl Router {
             self.deliveries.push_back(By::Consumer, &mut consumer.queue, copy);
             self.deliveries[copy].out_link = link_id;
         }
+        self.queued(copy);
         self.refresh(link_id);
     }
 
@@ -143,6 +144,7 @@ impl Router {
             }
             copy = next;
         }
+        self.each_waiting_copy(message, |router, copy| router.grew(copy, bytes));
     }
 
     /// A message's sender gave it up, or is gone, before it was complete.
@@ -159,17 +161,16 @@ impl Router {
         }
     }
 
-    /// Copies that wait in their consumers' queues go, since nobody hears of them any more.
-    pub(super) fn drop_waiting_copies(&mut self, message: Slot) {
-        self.each_waiting_copy(message, Router::drop_copy);
-    }
-
     /// A message's copies that wait for their consumers go: those miss it.
     pub(super) fn miss_waiting_copies(&mut self, message: Slot) {
-        self.each_waiting_copy(message, Router::miss_copy);
+        // If no subscriber gets it, the sender learns of that. Otherwise the subscribers that miss it must.
+        let copies = self.deliveries[message].copies;
+        let is_sent =
+            self.deliveries.list(By::Sender, &copies).any(|copy| self.deliveries[copy].stage != Stage::Waiting);
+        self.each_waiting_copy(message, if is_sent { Router::overflow } else { Router::miss_copy });
     }
 
-    fn each_waiting_copy(&mut self, message: Slot, end: fn(&mut Router, Slot)) {
+    pub(super) fn each_waiting_copy(&mut self, message: Slot, end: impl Fn(&mut Router, Slot)) {
         let mut copy = self.deliveries[message].copies.head;
         while copy != NONE {
             let next = self.deliveries.next(By::Sender, copy);
@@ -190,8 +191,15 @@ impl Router {
     }
 
     /// A copy that waits goes; its consumer misses the message.
-    fn miss_copy(&mut self, copy: Slot) {
+    pub(super) fn miss_copy(&mut self, copy: Slot) {
         let record = &self.deliveries[copy];
+        if record.is(PRESETTLED) {
+            let link = self.links.get_mut(record.out_link).map(|link| &mut link.counters);
+            let address = self.addresses.get_mut(record.address).map(|address| &mut address.counters);
+            for counters in [link, address, Some(&mut self.totals)].into_iter().flatten() {
+                counters.dropped_presettled += 1;
+            }
+        }
         self.count_missed(record.out_link, record.parent());
         self.rank_outcome(copy, Some(State::RELEASED));
         self.drop_copy(copy);
@@ -199,6 +207,7 @@ impl Router {
 
     /// Takes a copy out of its consumer's queue, for good.
     pub(super) fn drop_copy(&mut self, copy: Slot) {
+        self.leave_backlog(copy);
         let link_id = self.deliveries[copy].out_link;
         if let Some(consumer) = self.links.get_mut(link_id).and_then(|link| link.consumer_mut()) {
             self.deliveries.unlink(By::Consumer, &mut consumer.queue, copy);

@@ -107,6 +107,7 @@ impl Router {
             receiver_settle_mode: ReceiverSettleMode::First,
         };
         self.enlist(id, &attach, capacity);
+        self.set_charging(id, super::Charging::Never);
         id
     }
 }

@@ -9,6 +9,7 @@ use crate::limits;
 use crate::link::{Direction, ReceiverSettleMode, SenderSettleMode, Terminus};
 use crate::payload::{Packer, Payload, Pool};
 use crate::routing::address::Address;
+use crate::routing::backlog::Backlogs;
 use crate::routing::blocked::Watch;
 use crate::routing::connection::Connections;
 use crate::routing::counters::Counters;
@@ -94,6 +95,7 @@ pub struct Router {
     /// Whose inputs they are counted for.
     pub(super) payer: Option<ConnectionId>,
     pub(super) packer: Packer,
+    pub(super) backlogs: Backlogs,
     pub(super) totals: Counters,
     /// Times to settle, of all addresses.
     pub(super) spread: Spread,
@@ -144,6 +146,7 @@ impl Router {
             temporary_names: TemporaryNames::new(settings.seed, shard, shards),
             packer: Packer::new(Pool::counted(limits::CHUNK_BYTES, PACKER_CHUNKS_KEPT, settings.memory.clone())),
             deliveries: Deliveries::new(settings.memory.clone()),
+            backlogs: Backlogs::new(&settings),
             settings,
             addresses: Arena::new(),
             links: Arena::new(),
@@ -252,6 +255,7 @@ impl Router {
         self.look_for_stuck();
         self.look_for_blocked();
         self.sample_rates();
+        self.check_progress();
         while let Some(Reverse((at, id))) = self.timers.peek().copied().filter(|Reverse((at, _))| *at <= now) {
             self.timers.pop();
             if let Some(address) = self.addresses.get_mut(id).filter(|address| address.timer == Some(at)) {
@@ -263,7 +267,9 @@ impl Router {
         let credit = self.timers.peek().map(|Reverse((at, _))| *at);
         let looking = (self.deliveries.len() > 0).then(|| self.looking.at());
         let moved = self.moved();
-        self.due = earliest([credit, looking, self.sampling.due(moved), self.watch.due(moved)]).unwrap_or(NEVER);
+        self.due =
+            earliest([credit, self.backlogs.poll_timeout(), looking, self.sampling.due(moved), self.watch.due(moved)])
+                .unwrap_or(NEVER);
         self.rounds_rest = true;
     }
 
@@ -344,7 +350,7 @@ impl Router {
     pub fn has_outputs(&self) -> bool {
         let is_noted = self.polled.is_some() || self.released.is_some();
         let waits = !self.outputs.is_empty() || !self.work.is_empty() || !self.dirty.is_empty();
-        is_noted || waits || !self.starved.is_empty()
+        is_noted || waits || !self.starved.is_empty() || self.backlogs.has_pending()
     }
 
     /// The next command for an engine. Drain it after each input; deliveries are assigned to consumers only here,
@@ -362,6 +368,10 @@ impl Router {
                 }
                 self.work.pop_front();
                 self.work_done(id);
+                continue;
+            }
+            if self.backlogs.has_pending() {
+                self.charge_pending();
                 continue;
             }
             if let Some(output) = self.next_anonymous_grant() {

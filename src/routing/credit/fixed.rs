@@ -1,7 +1,7 @@
 //! The credit of an anonymous sender: no address, so no share; the linkCapacity of its listener.
 //!
-//! A delivery that waits because its address has no room holds its part of the capacity until it is assigned,
-//! so a flood to one stuck address can't grow beyond it.
+//! A delivery that waits because its address has no room holds its part of the capacity until it is assigned
+//! or charged to its destination's backlog.
 
 /// One anonymous sender's credit.
 ///
@@ -67,6 +67,11 @@ impl FixedCredit {
     pub fn left_waiting(&mut self, deliveries: u32) {
         debug_assert!(deliveries <= self.waiting);
         self.waiting = self.waiting.saturating_sub(deliveries);
+    }
+
+    /// A delivery that was charged to a backlog counts as waiting again.
+    pub(crate) fn resume_waiting(&mut self) {
+        self.waiting += 1;
     }
 
     /// The sender gave credit back.

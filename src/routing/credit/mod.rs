@@ -6,24 +6,21 @@
 //! Driven by: the address's owner, which tells every change and then polls: [`AddressCredit::poll_grant`] until
 //! it has no more, [`AddressCredit::poll_drained`], and for multicast [`AddressCredit::stalled`].
 //!
-//! What holds (share rule):
-//! - Deliveries of the address in the router ≤ Σ consumers' windows + slack + one a sender + credit granted
-//!   earlier and not yet used.
-//! - A sender with nothing unused and nothing waiting gets at least 1 while any consumer has a window.
-//! - Nothing beyond that one is granted while the budget is ≤ 0. Nothing is taken back, but by a consumer's drain
-//!   and when the last consumer leaves.
-//! - Every input and every poll is O(1), O(log n) for a multicast consumer; starting a drain is O(senders that may
-//!   have something to send and aren't asked yet).
-//!
 //! ```text
-//! share  = max(1, floor(Σ (window + slack) / senders that used credit lately)); 0 without a window
-//! budget = Σ (room + slack) − Σ (unused − spare) − all waiting
+//! capacity = Σ consumers' (window + slack)
+//! share    = max(1, capacity / attached senders)
+//! budget   = Σ consumers' (room + slack) − waiting deliveries − Σ senders' (unused − spare credit)
 //! ```
 //!
-//! The words room, window, slack are at [`consumers`]; unused, waiting, limit, spare at [`senders`].
+//! Invariants of the share rule:
+//! - Deliveries in the router ≤ capacity + one per sender + credit granted earlier and unused.
+//! - A sender with no credit and no waiting delivery gets one credit while any consumer is attached.
+//! - While no delivery waits, a new or quiet sender gets its share. Every other grant comes out of the budget.
+//! - Credit is taken back only by a consumer's drain, after which it is restored, and when the last consumer leaves.
 
 mod consumers;
 mod fixed;
+mod grants;
 mod multicast;
 mod senders;
 #[cfg(test)]
@@ -34,19 +31,21 @@ pub use fixed::FixedCredit;
 use crate::limits;
 use crate::routing::lists::Lists;
 use crate::routing::settings::FlowControl;
-use crate::sabotage::{self, Sabotage};
+use crate::sabotage;
 use crate::time::{earliest, Time};
 use consumers::{Anycast, Consumer};
 use multicast::Multicast;
-use senders::{ask, need, Placing, Senders};
+use senders::{ask, need, Senders, Target};
 use std::time::Duration;
 
-/// After how long a sender's use of its credit is looked at: what it didn't touch from one look to the next is
-/// spare. Longer than the round trip to a sender, or credit on its way there would be taken for spare.
+/// Credit that a sender leaves untouched for this long is spare, and others may borrow as much.
 pub const REVIEW_PERIOD: Duration = Duration::from_millis(250);
 
-/// A sender that uses all it may hold within this time of its first use gets a larger limit.
+/// Has no effect; kept for compatibility.
 pub const BURST: Duration = Duration::from_millis(10);
+
+/// The longest that a sender's first flow is delayed so that it can carry a full share.
+const FIRST_FLOW_WAIT: Duration = Duration::from_millis(50);
 
 /// A sender of one address, as its credit knows it. Valid until it left and its deliveries are done with.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
@@ -105,9 +104,6 @@ enum Consumers {
     Multicast(Multicast),
 }
 
-/// How many senders in turn are looked at for one that is worth a flow.
-const TRIES: u32 = 4;
-
 /// Consumers whose drain isn't answered yet, in the order of their deadlines.
 const DRAINING: usize = 0;
 /// Consumers whose drain can be answered.
@@ -151,9 +147,17 @@ pub struct AddressCredit {
     drains: Lists<2>,
     /// When a draining consumer is answered at the latest, by slot.
     drain_deadlines: Vec<Time>,
-    /// Σ of draining consumers' high-waters.
-    draining_high: u64,
-    drain_round: u32,
+    /// A drain was answered, and no consumer has given credit since.
+    was_drained: bool,
+    /// Multicast skips subscribers without credit, so senders get none until one has a window.
+    needs_window: bool,
+    /// Until when senders wait for the first consumer's first flow.
+    opens_at: Option<Time>,
+    /// Until when new senders wait for a share that others have reserved.
+    first_flow_at: Option<Time>,
+    /// The share at which all senders were last requeued, and when that is due again.
+    requeued_share: u32,
+    requeue_at: Option<Time>,
     remote_in_links: u32,
     share: u32,
     is_held_back: bool,
@@ -168,17 +172,22 @@ impl AddressCredit {
         } else {
             Consumers::Anycast(Anycast::new(settings.slack_percent))
         };
-        let mut senders = Senders::new();
-        let anonymous = senders.join(0, true);
-        debug_assert_eq!(anonymous, SenderSlot::ANONYMOUS.0);
+        let senders = Senders::new(match settings.flow_control {
+            FlowControl::Share => Target::Share { share: 0, capacity: 0 },
+            FlowControl::Capacity => Target::LinkCapacity { counts_unsettled: !settings.multicast },
+        });
         Self {
             settings,
             senders,
             consumers,
             drains: Lists::new(),
             drain_deadlines: Vec::new(),
-            draining_high: 0,
-            drain_round: 0,
+            was_drained: false,
+            needs_window: settings.multicast,
+            opens_at: None,
+            first_flow_at: None,
+            requeued_share: 0,
+            requeue_at: None,
             remote_in_links: 0,
             share: 0,
             is_held_back: false,
@@ -188,7 +197,12 @@ impl AddressCredit {
 
     /// A sender attached; `capacity`: the linkCapacity of its listener.
     pub fn sender_joined(&mut self, capacity: u32) -> SenderSlot {
-        SenderSlot(self.senders.join(capacity, false))
+        if self.senders.needs.length(need::NEW) == 0 {
+            self.first_flow_at = None;
+        }
+        let slot = self.senders.join(capacity);
+        self.set_share();
+        SenderSlot(slot)
     }
 
     /// A sender's link is gone, and its credit with it. Its deliveries may still wait or be unsettled: they are
@@ -211,18 +225,15 @@ impl AddressCredit {
         if let Consumers::Multicast(multicast) = &mut self.consumers {
             multicast.arrived(now);
         }
-        if self.senders.arrived(sender.0, count, self.now, self.placing()) {
-            self.set_share();
-        }
+        self.senders.arrived(sender.0, count, self.now);
     }
 
     /// So many deliveries came in and are assigned at once, unsettled: each used one credit and never waits. Not for multicast.
     #[inline]
     pub fn passed(&mut self, sender: SenderSlot, count: u32, now: Time) {
         self.now = self.now.max(now);
-        if self.senders.passed(sender.0, count, self.now, self.placing()) {
-            self.set_share();
-        }
+        self.senders.arrived(sender.0, count, self.now);
+        self.assigned_run(sender, count);
     }
 
     /// A waiting delivery is assigned and unsettled; for multicast: all copies are.
@@ -234,23 +245,23 @@ impl AddressCredit {
     /// So many waiting deliveries are.
     #[inline]
     pub fn assigned_run(&mut self, sender: SenderSlot, count: u32) {
-        self.senders.assigned(sender.0, count, self.placing());
+        self.senders.adjust(sender.0, -(count as i32), count as i32);
     }
 
     /// A waiting delivery went out settled.
     #[inline]
     pub fn assigned_settled(&mut self, sender: SenderSlot) {
-        self.senders.left_waiting(sender.0, self.placing());
+        self.senders.adjust(sender.0, -1, 0);
     }
 
     /// A waiting delivery is released, rejected, dropped or aborted.
     pub fn abandoned(&mut self, sender: SenderSlot) {
-        self.senders.left_waiting(sender.0, self.placing());
+        self.senders.adjust(sender.0, -1, 0);
     }
 
     /// An assigned delivery waits again: its consumer is gone before anything of it was sent.
     pub fn unassigned(&mut self, sender: SenderSlot) {
-        self.senders.unassigned(sender.0, self.placing());
+        self.senders.adjust(sender.0, 1, -1);
     }
 
     /// An assigned delivery is settled.
@@ -262,18 +273,17 @@ impl AddressCredit {
     /// So many assigned deliveries are settled.
     #[inline]
     pub fn settled_run(&mut self, sender: SenderSlot, count: u32) {
-        self.senders.settled(sender.0, count, self.placing());
+        self.senders.adjust(sender.0, 0, -(count as i32));
     }
 
     /// The sender gave credit back: it answered a drain, or advanced its delivery-count by itself.
     pub fn returned(&mut self, sender: SenderSlot, credit: u32) {
-        let dry = self.drains.length(DRAINING) > 0 && !self.has_lasting_window();
-        self.senders.returned(sender.0, credit, self.drain_round, dry, self.placing());
+        self.senders.returned(sender.0, credit);
     }
 
     /// The linkCapacity of its listener changed.
     pub fn sender_capacity_changed(&mut self, sender: SenderSlot, capacity: u32) {
-        self.senders.set_capacity(sender.0, capacity, self.placing());
+        self.senders.set_capacity(sender.0, capacity);
     }
 }
 
@@ -292,7 +302,8 @@ impl AddressCredit {
 
     fn joined(&mut self, capacity: u32, remote: bool) -> ConsumerSlot {
         if self.attached() == 0 {
-            self.senders.forget_asks(self.placing());
+            self.senders.cancel_asks();
+            self.opens_at = (self.settings.flow_control == FlowControl::Share).then(|| self.now + FIRST_FLOW_WAIT);
         }
         let slot = match &mut self.consumers {
             Consumers::Anycast(anycast) => anycast.join(capacity, remote),
@@ -312,28 +323,29 @@ impl AddressCredit {
             self.end_drain(consumer.0);
         }
         self.update_consumer(consumer, |one| one.flow(room));
-        if room > 0 {
-            self.senders.moisten();
+        self.opens_at = None;
+        if room > 0 && std::mem::take(&mut self.was_drained) {
+            self.senders.refresh_recent();
         }
     }
 
     /// A flow with drain: what the senders have for this consumer is to be sent, then its credit is given back.
     pub fn consumer_drain(&mut self, consumer: ConsumerSlot, room: u32, now: Time) {
         self.now = self.now.max(now);
-        self.update_maybe_draining(consumer, |one| one.flow(room));
+        self.update_consumer(consumer, |one| one.flow(room));
+        self.opens_at = None;
         if room == 0 {
             self.end_drain(consumer.0);
             self.drains.push(DRAINED, consumer.0);
             return;
         }
+        if self.drains.length(DRAINING) == 0 {
+            self.senders.ask_recent();
+        }
         if self.drains.list_of(consumer.0) != Some(DRAINING) {
             self.drains.push(DRAINING, consumer.0);
-            self.draining_high += self.high(consumer.0);
             self.drain_deadlines[consumer.0 as usize] = self.now + self.settings.drain_wait;
         }
-        self.drain_round = self.drain_round.wrapping_add(1);
-        self.senders.moisten();
-        self.senders.ask(false);
     }
 
     /// A delivery (for multicast: a copy) is assigned to it, unsettled.
@@ -428,15 +440,11 @@ impl AddressCredit {
 
     /// Its output is above the mark, or its session's window is closed: it has no room now.
     pub fn consumer_blocked(&mut self, consumer: ConsumerSlot) {
-        self.update_maybe_draining(consumer, |one| one.set_blocked(true));
+        self.update_consumer(consumer, |one| one.set_blocked(true));
     }
 
     pub fn consumer_unblocked(&mut self, consumer: ConsumerSlot) {
-        self.update_maybe_draining(consumer, |one| one.set_blocked(false));
-        // Its window counted for nothing, perhaps, when senders gave back what they had.
-        if self.senders.needs.length(need::DRY) > 0 && self.has_lasting_window() {
-            self.senders.moisten();
-        }
+        self.update_consumer(consumer, |one| one.set_blocked(false));
     }
 
     /// Its link is gone. What it hadn't settled is told as before.
@@ -445,7 +453,7 @@ impl AddressCredit {
         self.update_consumer(consumer, |one| one.left = true);
         if self.attached() == 0 {
             // Nothing is to be sent only to be released.
-            self.senders.ask(true);
+            self.senders.ask_all();
         }
     }
 
@@ -453,6 +461,11 @@ impl AddressCredit {
     pub fn remote_window_changed(&mut self, consumer: ConsumerSlot, window: u32, now: Time) {
         let unsettled = self.consumer(consumer).map_or(0, |one| one.unsettled);
         self.consumer_flow(consumer, window.saturating_sub(unsettled), now);
+    }
+
+    /// Caps what a consumer adds to the capacity, whatever credit it gives.
+    pub(crate) fn limit_consumer_window(&mut self, consumer: ConsumerSlot, window_max: u32) {
+        self.update_consumer(consumer, |one| one.window_max = window_max);
     }
 
     /// How many senders other routers have, that share what the consumers can take.
@@ -475,20 +488,6 @@ impl AddressCredit {
         }
     }
 
-    /// The same, of one that may be draining, and keeps the sum of these.
-    fn update_maybe_draining(&mut self, consumer: ConsumerSlot, change: impl FnOnce(&mut Consumer)) {
-        let is_draining = self.drains.list_of(consumer.0) == Some(DRAINING);
-        let before = if is_draining { self.high(consumer.0) } else { 0 };
-        self.update_consumer(consumer, change);
-        if is_draining {
-            self.draining_high = self.draining_high - before + self.high(consumer.0);
-        }
-    }
-
-    fn high(&self, slot: u32) -> u64 {
-        self.consumer(ConsumerSlot(slot)).map_or(0, |one| one.high().into())
-    }
-
     #[inline]
     fn has_drains(&self) -> bool {
         self.drains.length(DRAINING) + self.drains.length(DRAINED) > 0
@@ -496,12 +495,9 @@ impl AddressCredit {
 
     /// A drain is over, or its consumer changed its mind.
     fn end_drain(&mut self, slot: u32) {
-        if self.drains.list_of(slot) == Some(DRAINING) {
-            self.draining_high -= self.high(slot);
-        }
         self.drains.remove(slot);
         if self.drains.length(DRAINING) == 0 && self.attached() > 0 {
-            self.senders.forget_asks(self.placing());
+            self.senders.cancel_asks();
         }
     }
 }
@@ -511,9 +507,10 @@ impl AddressCredit {
     /// Time went on. Late is no harm but to promptness; [`Self::poll_timeout`] says when there is something to do.
     pub fn tick(&mut self, now: Time) {
         self.now = self.now.max(now);
-        let placing = self.placing();
-        if self.senders.review(self.now, placing) {
-            self.set_share();
+        self.senders.review(self.now);
+        self.opens_at.take_if(|at| *at <= self.now);
+        if self.requeue_at.is_some_and(|at| at <= self.now) {
+            self.requeue_senders();
         }
         while let Some(slot) = self.drains.first(DRAINING) {
             if self.drain_deadlines[slot as usize] > self.now {
@@ -531,8 +528,28 @@ impl AddressCredit {
             Consumers::Anycast(_) => None,
             Consumers::Multicast(multicast) => multicast.poll_timeout(),
         };
-        let review = self.senders.next_review();
-        earliest([drain, stall, review])
+        let first_flow = self.first_flow_at.filter(|_| self.senders.needs.length(need::NEW) > 0 && self.has_window());
+        let first_flow = first_flow.filter(|at| *at > self.now);
+        earliest([drain, stall, self.senders.next_review(), self.opens_at, first_flow, self.requeue_at])
+    }
+
+    /// Whether a first flow is being delayed. Its deadline may be earlier than the timeout polled before.
+    #[inline]
+    pub(crate) fn delays_first_flow(&self) -> bool {
+        self.first_flow_at.is_some() || self.opens_at.is_some()
+    }
+
+    /// Multicast: copies wait for a subscriber without credit, and after `stall` it stops limiting the senders.
+    pub(crate) fn keep_copies(&mut self, stall: Duration) {
+        if let Consumers::Multicast(multicast) = &mut self.consumers {
+            multicast.stall = stall;
+        }
+        self.needs_window = false;
+    }
+
+    /// Multicast: whether a subscriber other than this one has given credit and is not set aside.
+    pub(crate) fn has_other_active(&self, consumer: ConsumerSlot) -> bool {
+        matches!(&self.consumers, Consumers::Multicast(all) if all.active_len() > usize::from(all.is_active(consumer.0)))
     }
 
     /// Takes other settings at run time; treatment and rule stay.
@@ -570,103 +587,6 @@ impl AddressCredit {
         self.next_grant()
     }
 
-    fn next_grant(&mut self) -> Option<Grant> {
-        let granted = match self.settings.flow_control {
-            _ if !self.has_window() => None,
-            FlowControl::Share => self.next_by_share(),
-            FlowControl::Capacity => self.next_by_capacity(),
-        };
-        let Some((slot, add)) = granted else { return self.poll_ask() };
-        let add = add + u32::from(self.settings.sabotage.meets(Sabotage::Overgrant, slot + add));
-        debug_assert!(self.may_grant(slot, add), "a grant of {add} with a budget of {}", self.budget());
-        self.senders.grant(slot, add, self.now, self.placing());
-        let drain = self.drains.length(DRAINING) > 0
-            && self.senders.get(slot).is_some_and(|sender| sender.returned_round != self.drain_round);
-        if drain {
-            self.senders.asked(slot, self.placing());
-        }
-        Some(Grant { sender: SenderSlot(slot), add, drain })
-    }
-
-    /// What the share rule must hold, whatever it weighs: nothing goes beyond the budget but one credit for a sender that
-    /// has none. Said apart from the rule, so that an error in it shows.
-    fn may_grant(&self, slot: u32, add: u32) -> bool {
-        let has_none = self.senders.get(slot).is_some_and(|sender| sender.held() == 0);
-        let by_capacity = self.settings.flow_control == FlowControl::Capacity;
-        by_capacity || i64::from(add) <= self.budget() || (add == 1 && has_none)
-    }
-
-    /// The share rule: who gets how much.
-    fn next_by_share(&mut self) -> Option<(u32, u32)> {
-        let share = self.share();
-        let budget = self.budget();
-        let part = |budget: i64, of: u32| budget.clamp(0, i64::from(u32::MAX)) as u32 / of.max(1);
-        // (1) Who can't send at all gets one; and more at once where that leaves one for each other such.
-        if let Some(slot) = self.senders.needs.first(need::STARVED) {
-            let starved = self.senders.needs.length(need::STARVED);
-            let sender = self.senders.get(slot)?;
-            let left = part(budget - i64::from(starved), starved);
-            let most = if self.is_held_back { 1 } else { sender.limit };
-            let below_share = share.saturating_sub(sender.window());
-            return Some((slot, below_share.min(most).min(left.saturating_add(1)).max(1)));
-        }
-        if budget <= 0 || self.is_held_back {
-            return None;
-        }
-        // (2) Who is below the share gets up to it. (3) What is left goes to those that used up all they had.
-        for _ in 0..TRIES {
-            let (slot, in_list) = self.first_below_or_rest(share)?;
-            let sender = self.senders.get(slot)?;
-            let fair = part(budget, self.senders.needs.length(in_list)).max(1);
-            let mut add = fair.min(sender.limit.saturating_sub(sender.held()));
-            if in_list == need::BELOW {
-                add = add.min(share.saturating_sub(sender.window()));
-            }
-            if sender.is_worth(add) {
-                return Some((slot, add));
-            }
-            self.senders.needs.push(in_list, slot);
-        }
-        None
-    }
-
-    /// The next by need that isn't starved. One that has its share by now is moved on.
-    fn first_below_or_rest(&mut self, share: u32) -> Option<(u32, usize)> {
-        while let Some(slot) = self.senders.needs.first(need::BELOW) {
-            let sender = self.senders.get(slot)?;
-            if sender.window() < share {
-                return Some((slot, need::BELOW));
-            }
-            let list = sender.exhausted.then_some(need::REST);
-            self.senders.needs.place(list, slot);
-        }
-        self.senders.needs.first(need::REST).map(|slot| (slot, need::REST))
-    }
-
-    /// The capacity rule: each up to its link's capacity.
-    fn next_by_capacity(&mut self) -> Option<(u32, u32)> {
-        loop {
-            let needs = &self.senders.needs;
-            let slot = needs.first(need::STARVED).or_else(|| needs.first(need::BELOW))?;
-            let sender = self.senders.get(slot)?;
-            let mut add = sender.capacity.saturating_sub(sender.window());
-            if self.is_held_back {
-                add = add.min(1_u32.saturating_sub(sender.held()));
-            }
-            if add > 0 {
-                return Some((slot, add));
-            }
-            // With what it does next it is listed again.
-            self.senders.needs.remove(slot);
-        }
-    }
-
-    fn poll_ask(&mut self) -> Option<Grant> {
-        let slot = self.senders.asks.first(ask::PENDING)?;
-        self.senders.asked(slot, self.placing());
-        Some(Grant { sender: SenderSlot(slot), add: 0, drain: true })
-    }
-
     /// The next consumer whose drain is to be answered; its credit is then 0. To be polled when deliveries
     /// that wait were assigned and [`Self::poll_grant`] has nothing more.
     pub fn poll_drained(&mut self) -> Option<ConsumerSlot> {
@@ -676,7 +596,7 @@ impl AddressCredit {
                 let slot = self.drains.first(DRAINING)?;
                 let starved = self.has_window() && self.senders.needs.length(need::STARVED) > 0;
                 let asked = self.senders.asks.length(ask::PENDING) + self.senders.asks.length(ask::ASKED) > 0;
-                if starved || asked || self.senders.waiting() > 0 {
+                if starved || asked || self.senders.waiting > 0 {
                     return None;
                 }
                 slot
@@ -684,9 +604,7 @@ impl AddressCredit {
         };
         self.end_drain(slot);
         self.update_consumer(ConsumerSlot(slot), Consumer::drained);
-        if self.has_lasting_window() {
-            self.senders.moisten();
-        }
+        self.was_drained = true;
         Some(ConsumerSlot(slot))
     }
 
@@ -717,7 +635,7 @@ impl AddressCredit {
 
 /// Getters.
 impl AddressCredit {
-    /// What each sender that sends may have in the router: `targetInCredit`.
+    /// What each sender may have in the router: `targetInCredit`.
     #[inline]
     pub fn share(&self) -> u32 {
         self.share
@@ -725,27 +643,41 @@ impl AddressCredit {
 
     /// To be called when what it is made of has changed.
     fn set_share(&mut self) {
-        self.share = self.share_now();
+        let (share, capacity) = self.share_and_capacity();
+        let has_risen = share > std::mem::replace(&mut self.share, share).max(1);
+        if self.settings.flow_control == FlowControl::Capacity {
+            return;
+        }
+        self.senders.target = Target::Share { share, capacity };
+        // Idle senders are in no queue. Finding them is O(senders), so small changes among many are batched.
+        if has_risen && (self.senders.are_few() || share - share / 8 > self.requeued_share) {
+            self.requeue_senders();
+        } else if has_risen {
+            self.requeue_at.get_or_insert(self.now + REVIEW_PERIOD);
+        }
     }
 
-    fn share_now(&self) -> u32 {
-        if !self.has_window() {
-            return 0;
-        }
-        let supply = match &self.consumers {
+    fn requeue_senders(&mut self) {
+        (self.requeued_share, self.requeue_at) = (self.share, None);
+        self.senders.requeue_all();
+    }
+
+    fn share_and_capacity(&self) -> (u32, u64) {
+        let capacity = match &self.consumers {
+            _ if !self.has_window() => return (0, 0),
             Consumers::Anycast(anycast) => anycast.supply(),
             Consumers::Multicast(multicast) => multicast.supply(),
         };
-        let senders = self.senders.active().saturating_add(self.remote_in_links).max(1);
-        (supply / u64::from(senders)).clamp(1, u64::from(u32::MAX)) as u32
+        let senders = self.senders.attached.saturating_add(self.remote_in_links).max(1);
+        ((capacity / u64::from(senders)).clamp(1, u64::from(u32::MAX)) as u32, capacity)
     }
 
     /// What may be granted beyond a sender's first.
     #[inline]
     pub fn budget(&self) -> i64 {
-        let counted = self.senders.counted() as i64;
+        let counted = self.senders.reserved as i64;
         match &self.consumers {
-            Consumers::Anycast(anycast) => anycast.budget() - counted - self.senders.waiting() as i64,
+            Consumers::Anycast(anycast) => anycast.budget() - counted - self.senders.waiting as i64,
             Consumers::Multicast(multicast) => multicast.budget() - counted,
         }
     }
@@ -756,19 +688,6 @@ impl AddressCredit {
             Consumers::Anycast(anycast) => anycast.has_window(),
             Consumers::Multicast(multicast) => multicast.has_window(),
         }
-    }
-
-    /// Whether a consumer has a window that doesn't end with its drain.
-    fn has_lasting_window(&self) -> bool {
-        if self.drains.length(DRAINING) == 0 {
-            return self.has_window();
-        }
-        self.local_out_capacity() + self.remote_out_capacity() > self.draining_high
-    }
-
-    #[inline]
-    fn placing(&self) -> Placing {
-        Placing { share: self.share, by_capacity: self.settings.flow_control == FlowControl::Capacity }
     }
 
     fn consumer(&self, consumer: ConsumerSlot) -> Option<&Consumer> {
@@ -823,12 +742,12 @@ impl AddressCredit {
     }
 
     pub fn local_in_links(&self) -> u32 {
-        self.senders.attached()
+        self.senders.attached
     }
 
     /// Senders that used no credit lately and have nothing waiting.
     pub fn idle_in_links(&self) -> u32 {
-        self.senders.attached() - self.senders.active()
+        self.senders.attached - self.senders.active
     }
 
     pub fn local_out_capacity(&self) -> u64 {
@@ -850,7 +769,7 @@ impl AddressCredit {
     }
 
     pub fn waiting(&self) -> u64 {
-        self.senders.waiting()
+        self.senders.waiting
     }
 
     /// Multicast: how often a consumer was set aside.
@@ -867,19 +786,17 @@ impl AddressCredit {
             Consumers::Anycast(anycast) => anycast.is_empty(),
             Consumers::Multicast(multicast) => multicast.is_empty(),
         };
-        consumers && self.senders.is_idle()
+        consumers && self.senders.is_empty()
     }
 
     /// For tests and the simulator: everything that is kept is what it stands for. O(links).
     pub fn check_invariants(&self) {
-        self.senders.check_invariants(self.placing());
-        assert_eq!(self.share, self.share_now());
+        self.senders.check_invariants();
+        assert_eq!(self.share, self.share_and_capacity().0);
         match &self.consumers {
             Consumers::Anycast(anycast) => anycast.check_invariants(),
             Consumers::Multicast(multicast) => multicast.check_invariants(),
         }
-        let draining = std::iter::successors(self.drains.first(DRAINING), |slot| self.drains.next(*slot));
-        assert_eq!(self.draining_high, draining.map(|slot| self.high(slot)).sum::<u64>());
         if self.attached() > 0 && self.drains.length(DRAINING) == 0 {
             assert_eq!(self.senders.asks.length(ask::ASKED) + self.senders.asks.length(ask::PENDING), 0);
         }

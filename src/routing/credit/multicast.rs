@@ -43,7 +43,7 @@ impl Member {
 pub(super) struct Multicast {
     members: Slab<Member>,
     slack_percent: u32,
-    stall: Duration,
+    pub(super) stall: Duration,
     /// Deliveries that have come in.
     accepted: u64,
     /// Of these, the ones whose copies aren't made yet: they are for whoever is active then.
@@ -234,6 +234,10 @@ impl Multicast {
     /// Whether deliveries go to it now.
     pub(super) fn is_active(&self, slot: u32) -> bool {
         self.members.get(slot as usize).is_some_and(|member| member.active)
+    }
+
+    pub(super) fn active_len(&self) -> usize {
+        self.ends.len()
     }
 
     pub(super) fn capacity_local(&self) -> u64 {

@@ -1,634 +1,410 @@
-//! What the senders of an address hold: each one's figures, their sums, and the lists by need.
+//! What each sender of an address holds, the sums of that, and the queues of senders that are owed a flow.
 
-use super::{BURST, REVIEW_PERIOD};
+use super::REVIEW_PERIOD;
 use crate::routing::lists::Lists;
 use crate::time::Time;
 use slab::Slab;
 
-/// The limit of a new sender: what it may hold before it has shown that it uses it.
-pub(super) const LIMIT_START: u32 = 8;
+/// A busy sender gets a flow only for at least this fraction of what it holds.
+const BATCH_DIVISOR: u32 = 16;
 
-/// The least limit. One is enough for who sends now and then; a second shows whether it sends both at once.
-pub(super) const LIMIT_MIN: u32 = 2;
+/// A sender whose `usage` is below this is quiet: it sends less than about 150 messages per second.
+const QUIET_USAGE: u32 = 64;
 
-/// Which part of what it didn't touch in a period, while it used some, is taken off a sender's limit: slowly, since
-/// it grows by doubling.
-const DECAY: u32 = 4;
-
-/// More credit is worth a flow when it is at least this part of what it has unused and waiting.
-const WORTH: u32 = 16;
-
-/// Lists by need; a sender is in at most one.
+/// The queues of senders that want credit, in the order in which they are served. A sender is in at most one.
 pub(super) mod need {
-    /// Nothing unused, nothing waiting: it can't send at all.
+    /// Has no credit and no waiting delivery.
     pub const STARVED: usize = 0;
-    /// It uses what it gets, and its window was below the share.
-    pub const BELOW: usize = 1;
-    /// It uses what it gets, and has its share.
-    pub const REST: usize = 2;
-    /// It gave back what a drain asked for: it has nothing to send, until somebody asks anew.
-    pub const DRY: usize = 3;
-    pub const LISTS: usize = 4;
+    /// Has not had its first flow.
+    pub const NEW: usize = 1;
+    /// Holds less than its share.
+    pub const BELOW: usize = 2;
+    /// Holds its share and could use more.
+    pub const BORROW: usize = 3;
 }
 
-/// Lists of a drain; a sender is in at most one.
+/// The lists that track flows without new credit. A sender is in at most one.
 pub(super) mod ask {
-    /// To be asked.
+    /// Is to be asked to drain.
     pub const PENDING: usize = 0;
-    /// Asked, and it hasn't used or returned everything yet.
+    /// Was asked to drain and still has credit.
     pub const ASKED: usize = 1;
-    /// Not asked, and it may have something to send: the next drain asks it. One that has been idle isn't here, so
-    /// that a drain costs nothing for it. Kept from the first drain on.
-    pub const READY: usize = 2;
-    pub const LISTS: usize = 3;
+    /// Is to be told its credit again, without the drain flag.
+    pub const REFRESH: usize = 2;
 }
 
-/// One sender.
-///
-/// `unused`: granted and not arrived. `waiting`: arrived and not assigned. `unsettled`: assigned and not
-/// settled. The window, shown as `creditWindow`, is their sum.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Sender {
-    pub(super) capacity: u32,
-    pub(super) unused: u32,
-    pub(super) waiting: u32,
-    pub(super) unsettled: u32,
-    /// What unused and waiting may be together.
-    pub(super) limit: u32,
-    /// The least that `unused` was since the last review.
+    /// The listener's `linkCapacity`. Zero for the slot of the anonymous senders and for a detached sender.
+    capacity: u32,
+    /// Credit that was granted and has not been used.
+    pub unused: u32,
+    /// Deliveries that have no consumer yet.
+    pub waiting: u32,
+    unsettled: u32,
+    /// The minimum of `unused` since the last review.
     low: u32,
-    /// Credit that it holds and doesn't need: what it didn't touch from one review to the next.
-    pub(super) spare: u32,
-    /// It was granted up to its limit: when all of that is used in one burst, the limit doubles.
-    at_limit: bool,
-    /// When the first delivery came since it was granted up to its limit.
-    burst_since: Option<Time>,
-    /// It used up all that it had, in this period or the one before.
-    pub(super) exhausted: bool,
-    exhausted_now: bool,
-    /// It used credit, or had some waiting, in this period or the one before.
+    /// Credit that the sender has shown it does not need now. Others may borrow as much.
+    pub spare: u32,
+    /// Recent deliveries: halved at each review.
+    usage: u32,
+    sent_since_review: bool,
+    /// Sent, or had deliveries waiting, in this review period or the previous one.
     active: bool,
-    used: bool,
-    pub(super) left: bool,
-    pub(super) anonymous: bool,
-    /// A drain asked it, and it hasn't used or returned all: more credit would call the drain off.
-    asked: bool,
-    /// The last drain in which it returned credit, so had nothing more to send.
-    pub(super) returned_round: u32,
+    detached: bool,
+    /// Returned its credit, so it has nothing to send.
+    pub drained: bool,
     review_at: Time,
     /// When it used its last credit.
-    pub(super) dry_since: Time,
+    pub dry_since: Time,
 }
 
 impl Sender {
     #[inline]
-    pub(super) fn held(&self) -> u32 {
+    pub fn held(&self) -> u32 {
         self.unused.saturating_add(self.waiting)
     }
 
     #[inline]
-    pub(super) fn window(&self) -> u32 {
+    pub fn window(&self) -> u32 {
         self.held().saturating_add(self.unsettled)
     }
 
-    /// What of its unused credit counts against the budget. One that has shown to send now and then has one
-    /// for nothing: that is the one a sender which may come beyond the budget.
     #[inline]
-    fn counted(&self) -> u32 {
-        if self.left {
-            0
-        } else {
-            self.unused.saturating_sub(self.free())
-        }
+    pub fn is_quiet(&self) -> bool {
+        self.usage < QUIET_USAGE
     }
 
-    /// What of its unused credit doesn't count.
+    /// Returns the credit that brings its window up to `target`, within its link's capacity.
     #[inline]
-    fn free(&self) -> u32 {
-        self.spare.max(u32::from(self.limit <= LIMIT_MIN))
-    }
-
-    /// Some of its credit became deliveries. How much less of it counts; it hasn't left.
-    #[inline]
-    fn use_up(&mut self, count: u32) -> u32 {
-        // Where less is spare then, nothing counts.
-        let (before, free) = (self.unused, self.free());
-        self.set_unused(before.saturating_sub(count));
-        self.used = true;
-        before.saturating_sub(free) - self.unused.saturating_sub(free)
-    }
-
-    /// Whether to tell it of so much more: one that has plenty isn't told of each single credit.
-    #[inline]
-    pub(super) fn is_worth(&self, add: u32) -> bool {
-        add.saturating_mul(WORTH) >= self.held()
+    pub fn shortfall(&self, target: u32) -> u32 {
+        target.saturating_sub(self.window()).min(self.capacity.saturating_sub(self.held()))
     }
 
     #[inline]
-    fn set_unused(&mut self, unused: u32) {
-        self.unused = unused;
-        self.low = self.low.min(unused);
-        self.spare = self.spare.min(unused);
+    pub fn is_worth_a_flow(&self, add: u32) -> bool {
+        add > 0 && (self.is_quiet() || add.saturating_mul(BATCH_DIVISOR) >= self.held())
     }
 
-    fn is_gone(&self) -> bool {
-        self.left && self.waiting == 0 && self.unsettled == 0
+    /// Returns the credit it may borrow: up to twice its part of the capacity, by its part of the recent traffic.
+    #[inline]
+    pub fn borrowable(&self, capacity: u64, total_usage: u64) -> u32 {
+        let part = u64::from(self.usage).saturating_mul(capacity.min(total_usage)) / total_usage.max(1);
+        ((2 * part).min(self.capacity.into()) as u32).saturating_sub(self.held())
+    }
+
+    /// Removes unused credit. Returns how much of it was not spare.
+    #[inline]
+    fn take_credit(&mut self, count: u32) -> u32 {
+        let reserved = count.min(self.unused - self.spare);
+        self.unused = self.unused.saturating_sub(count);
+        self.low = self.low.min(self.unused);
+        self.spare = self.spare.min(self.unused);
+        reserved
     }
 }
 
-/// How a sender's place in the lists by need is found.
+/// What a sender is entitled to.
 #[derive(Clone, Copy)]
-pub(super) struct Placing {
-    pub(super) share: u32,
-    pub(super) by_capacity: bool,
+pub(super) enum Target {
+    /// `share` of the consumers' `capacity`.
+    Share { share: u32, capacity: u64 },
+    /// Its link's capacity. Multicast does not count unsettled messages, which one subscriber could hold for ever.
+    LinkCapacity { counts_unsettled: bool },
+}
+
+impl Target {
+    #[inline]
+    pub fn shortfall(self, sender: &Sender) -> u32 {
+        sender.shortfall(match self {
+            Target::Share { share, .. } => share,
+            Target::LinkCapacity { counts_unsettled: true } => sender.capacity,
+            Target::LinkCapacity { counts_unsettled: false } => u32::MAX,
+        })
+    }
 }
 
 pub(super) struct Senders {
     senders: Slab<Sender>,
-    pub(super) needs: Lists<{ need::LISTS }>,
-    pub(super) asks: Lists<{ ask::LISTS }>,
-    /// A consumer has drained: it is kept who is ready to be asked.
-    has_drained: bool,
-    /// Senders whose spare, limit and activity are looked at when their time comes; all wait the same time,
-    /// so they are in its order.
+    pub target: Target,
+    pub needs: Lists<4>,
+    pub asks: Lists<3>,
+    /// Senders that were active or got credit lately, in the order of their next review.
     reviews: Lists<1>,
-    /// Σ of what counts of unused credit.
-    counted: u64,
-    waiting: u64,
-    attached: u32,
-    active: u32,
+    /// Σ (unused − spare).
+    pub reserved: u64,
+    pub waiting: u64,
+    pub usage: u64,
+    pub attached: u32,
+    pub active: u32,
 }
 
 impl Senders {
-    pub(super) fn new() -> Self {
-        Self {
-            senders: Slab::new(),
-            needs: Lists::new(),
-            asks: Lists::new(),
-            has_drained: false,
-            reviews: Lists::new(),
-            counted: 0,
-            waiting: 0,
-            attached: 0,
-            active: 0,
-        }
+    /// Slot 0 stands for all anonymous senders.
+    pub fn new(target: Target) -> Self {
+        let (senders, needs, asks, reviews) = (Slab::new(), Lists::new(), Lists::new(), Lists::new());
+        let mut all =
+            Self { senders, target, needs, asks, reviews, reserved: 0, waiting: 0, usage: 0, attached: 0, active: 0 };
+        all.insert(0);
+        all
     }
 
-    pub(super) fn join(&mut self, capacity: u32, anonymous: bool) -> u32 {
-        let limit = if anonymous { 0 } else { LIMIT_START.min(capacity.max(1)) };
-        let slot = self.senders.insert(Sender { capacity, limit, anonymous, ..Sender::default() }) as u32;
+    fn insert(&mut self, capacity: u32) -> u32 {
+        let slot = self.senders.insert(Sender { capacity, ..Sender::default() }) as u32;
         self.needs.reserve(slot);
         self.asks.reserve(slot);
         self.reviews.reserve(slot);
-        if !anonymous {
-            self.attached += 1;
-            self.needs.push(need::STARVED, slot);
-        }
         slot
     }
 
-    pub(super) fn leave(&mut self, slot: u32) {
-        let Some(sender) = self.senders.get_mut(slot as usize) else { return };
-        if sender.left || sender.anonymous {
-            return;
-        }
-        self.counted -= u64::from(sender.counted());
-        sender.left = true;
-        sender.unused = 0;
-        sender.spare = 0;
-        sender.low = 0;
+    pub fn join(&mut self, capacity: u32) -> u32 {
+        let slot = self.insert(capacity.max(1));
+        self.attached += 1;
+        self.needs.push(need::NEW, slot);
+        slot
+    }
+
+    pub fn leave(&mut self, slot: u32) {
+        let Some(sender) = self.senders.get_mut(slot as usize).filter(|sender| sender.capacity > 0) else { return };
+        self.reserved -= u64::from(sender.take_credit(u32::MAX));
+        self.usage -= u64::from(std::mem::take(&mut sender.usage));
+        self.active -= u32::from(std::mem::take(&mut sender.active));
         self.attached -= 1;
-        if sender.active {
-            sender.active = false;
-            self.active -= 1;
-        }
-        let gone = sender.is_gone();
+        (sender.capacity, sender.detached) = (0, true);
         self.needs.remove(slot);
         self.asks.remove(slot);
         self.reviews.remove(slot);
-        if gone {
-            self.senders.remove(slot as usize);
-        }
+        self.requeue(slot);
     }
 
     #[inline]
-    pub(super) fn get(&self, slot: u32) -> Option<&Sender> {
+    pub fn get(&self, slot: u32) -> Option<&Sender> {
         self.senders.get(slot as usize)
     }
 
-    /// Changes one, keeps the sums and its place in the lists.
+    pub fn set_capacity(&mut self, slot: u32, capacity: u32) {
+        if let Some(sender) = self.senders.get_mut(slot as usize).filter(|sender| sender.capacity > 0) {
+            sender.capacity = capacity.max(1);
+            self.requeue(slot);
+        }
+    }
+
+    /// Puts a sender in the queue for what it needs now. Frees the slot of a detached one that has nothing left.
     #[inline]
-    fn update(&mut self, slot: u32, placing: Placing, change: impl FnOnce(&mut Sender)) {
-        let Some(sender) = self.senders.get_mut(slot as usize) else {
-            debug_assert!(false, "unknown sender");
-            return;
-        };
-        let (counted, waiting) = (sender.counted(), sender.waiting);
-        change(sender);
-        self.counted = self.counted - u64::from(counted) + u64::from(sender.counted());
-        self.waiting = self.waiting - u64::from(waiting) + u64::from(sender.waiting);
-        if sender.left || sender.anonymous {
-            if sender.is_gone() {
+    pub fn requeue(&mut self, slot: u32) {
+        let Some(sender) = self.senders.get(slot as usize) else { return };
+        if sender.capacity == 0 {
+            if sender.detached && sender.window() == 0 {
                 self.senders.remove(slot as usize);
             }
             return;
         }
-        let list = Self::need_of(sender, placing, self.needs.list_of(slot));
-        self.needs.place(list, slot);
-    }
-
-    #[inline]
-    fn need_of(sender: &Sender, placing: Placing, now_in: Option<usize>) -> Option<usize> {
-        if placing.by_capacity {
-            return (sender.window() < sender.capacity && !sender.asked).then_some(need::BELOW);
-        }
-        if sender.held() == 0 {
-            return Some(if now_in == Some(need::DRY) { need::DRY } else { need::STARVED });
-        }
-        let below_limit = sender.limit.saturating_sub(sender.held());
-        if sender.asked || sender.spare > 0 || below_limit == 0 || !sender.is_worth(below_limit) {
-            return None;
-        }
-        if sender.window() < placing.share {
-            return Some(need::BELOW);
-        }
-        sender.exhausted.then_some(need::REST)
-    }
-
-    fn schedule_review(&mut self, slot: u32, now: Time) {
-        if self.reviews.list_of(slot).is_some() {
-            return;
-        }
-        if let Some(sender) = self.senders.get_mut(slot as usize) {
-            sender.low = sender.unused;
-            sender.review_at = now + REVIEW_PERIOD;
-            self.reviews.push(0, slot);
-        }
-        self.place_ask(slot);
-    }
-
-    /// Whether a drain asks it: it may have something to send. One with spare credit would have sent by now what it has.
-    fn is_ready(&self, slot: u32, sender: &Sender) -> bool {
-        sender.unused > sender.spare && self.reviews.list_of(slot).is_some()
-    }
-
-    /// What it has unused or to spare changed, or it is reviewed from now on: one that isn't asked is ready to be, or not.
-    #[inline]
-    fn place_ask(&mut self, slot: u32) {
-        if self.has_drained {
-            self.place_ready(slot);
-        }
-    }
-
-    fn place_ready(&mut self, slot: u32) {
-        if matches!(self.asks.list_of(slot), Some(ask::PENDING | ask::ASKED)) {
-            return;
-        }
-        let Some(sender) = self.senders.get(slot as usize) else { return };
-        let ready = !sender.left && !sender.anonymous && self.is_ready(slot, sender);
-        self.asks.place(ready.then_some(ask::READY), slot);
-    }
-
-    /// Deliveries that use and fill what it holds: what it holds in all and its window stay the same, so its place does,
-    /// but where it has no spare credit any more, or nothing unused. True: it wasn't active and is now.
-    #[inline]
-    pub(super) fn arrived(&mut self, slot: u32, count: u32, now: Time, placing: Placing) -> bool {
-        let Some(sender) = self.senders.get_mut(slot as usize) else {
-            debug_assert!(false, "unknown sender");
-            return false;
+        let (shortfall, is_empty) = (self.target.shortfall(sender), sender.held() == 0);
+        let queue = match self.target {
+            _ if is_empty && self.needs.list_of(slot) == Some(need::NEW) => return,
+            // More credit would call the drain off.
+            _ if self.asks.length(ask::ASKED) > 0 && self.asks.list_of(slot) == Some(ask::ASKED) => None,
+            Target::LinkCapacity { .. } if shortfall == 0 => None,
+            _ if is_empty => Some(need::STARVED),
+            Target::Share { capacity, .. } if !sender.is_worth_a_flow(shortfall) => {
+                let may_borrow = sender.is_worth_a_flow(sender.shortfall(u32::MAX))
+                    && sender.is_worth_a_flow(sender.borrowable(capacity, self.usage));
+                may_borrow.then_some(need::BORROW)
+            }
+            _ => Some(need::BELOW),
         };
-        debug_assert!(sender.unused >= count || sender.anonymous, "a delivery without credit");
+        self.needs.place(queue, slot);
+    }
+
+    /// Whether [`Self::requeue_all`] is cheap enough to call for every flow.
+    pub fn are_few(&self) -> bool {
+        self.senders.capacity() <= 8
+    }
+
+    /// Requeues every sender, after the share has risen.
+    pub fn requeue_all(&mut self) {
+        (0..self.senders.capacity() as u32).for_each(|slot| self.requeue(slot));
+    }
+
+    /// `count` deliveries used credit and wait.
+    #[inline]
+    pub fn arrived(&mut self, slot: u32, count: u32, now: Time) {
+        let Some(sender) = self.senders.get_mut(slot as usize) else { return };
         self.waiting += u64::from(count);
-        sender.waiting = sender.waiting.saturating_add(count);
-        if sender.anonymous || sender.left {
-            return false;
+        sender.waiting += count;
+        if sender.capacity == 0 {
+            return;
         }
-        let spare = sender.spare;
-        self.counted -= u64::from(sender.use_up(count));
-        let activated = !sender.active;
-        let since = *sender.burst_since.get_or_insert(now);
-        if sender.unused == 0 || spare > 0 {
-            self.used_last_or_spare(slot, now, since, placing);
-        }
-        if activated {
-            self.activate(slot, now);
-        }
-        activated
-    }
-
-    /// What `arrived` and `assigned` do so many times, for one that is attached and has credit of its own: it holds less, its
-    /// window stays the same.
-    #[inline]
-    pub(super) fn passed(&mut self, slot: u32, count: u32, now: Time, placing: Placing) -> bool {
-        let Some(sender) = self.senders.get_mut(slot as usize) else {
-            debug_assert!(false, "unknown sender");
-            return false;
-        };
-        debug_assert!(sender.unused >= count && !sender.left && !sender.anonymous, "a delivery without credit");
-        sender.unsettled = sender.unsettled.saturating_add(count);
-        let spare = sender.spare;
-        self.counted -= u64::from(sender.use_up(count));
-        let activated = !sender.active;
-        let since = *sender.burst_since.get_or_insert(now);
-        if sender.unused == 0 || spare > 0 {
-            self.used_last_or_spare(slot, now, since, placing);
-        } else if self.needs.list_of(slot).is_none() {
-            if let Some(list) = Self::need_of(sender, placing, None) {
-                self.needs.push(list, slot);
-            }
-        }
-        if activated {
-            self.activate(slot, now);
-        }
-        activated
-    }
-
-    /// It has nothing unused any more, or less that is spare.
-    fn used_last_or_spare(&mut self, slot: u32, now: Time, since: Time, placing: Placing) {
-        self.update(slot, placing, |sender| {
-            if sender.unused > 0 {
-                return;
-            }
-            sender.asked = false;
+        debug_assert!(sender.unused >= count, "a delivery without credit");
+        self.reserved -= u64::from(sender.take_credit(count));
+        let usage = count.min(u32::MAX - sender.usage);
+        sender.usage += usage;
+        self.usage += u64::from(usage);
+        if sender.unused == 0 {
             sender.dry_since = now;
-            sender.exhausted = true;
-            sender.exhausted_now = true;
-            if std::mem::take(&mut sender.at_limit) && now.since(since) <= BURST {
-                sender.limit = sender.limit.saturating_mul(2).min(sender.capacity.max(1));
-            }
-        });
-        if self.get(slot).is_some_and(|sender| sender.unused == 0) {
             self.asks.remove(slot);
-        } else {
-            self.place_ask(slot);
+        }
+        if !std::mem::replace(&mut sender.sent_since_review, true) {
+            self.active += u32::from(!std::mem::replace(&mut sender.active, true));
+            self.schedule_review(slot, now);
         }
     }
 
-    fn activate(&mut self, slot: u32, now: Time) {
-        if let Some(sender) = self.senders.get_mut(slot as usize) {
-            sender.active = true;
-            self.active += 1;
+    /// Moves deliveries between the waiting and unsettled states, or out of the router.
+    #[inline]
+    pub fn adjust(&mut self, slot: u32, waiting: i32, unsettled: i32) {
+        let Some(sender) = self.senders.get_mut(slot as usize) else { return };
+        debug_assert!(sender
+            .waiting
+            .checked_add_signed(waiting)
+            .and(sender.unsettled.checked_add_signed(unsettled))
+            .is_some());
+        self.waiting = self.waiting.wrapping_add_signed(waiting.into());
+        sender.waiting = sender.waiting.wrapping_add_signed(waiting);
+        sender.unsettled = sender.unsettled.wrapping_add_signed(unsettled);
+        if sender.held() == 0 || waiting > 0 || self.needs.list_of(slot) != Some(need::BELOW) {
+            self.requeue(slot);
         }
+    }
+
+    pub fn returned(&mut self, slot: u32, credit: u32) {
+        let Some(sender) = self.senders.get_mut(slot as usize) else { return };
+        self.reserved -= u64::from(sender.take_credit(credit));
+        if sender.unused == 0 {
+            sender.drained = credit > 0;
+            self.asks.remove(slot);
+        }
+        self.requeue(slot);
+    }
+
+    /// Grants credit and moves the sender to the back of its queue. Credit that `is_spare` reserves no capacity.
+    #[inline]
+    pub fn grant(&mut self, slot: u32, add: u32, is_spare: bool, now: Time) {
+        let Some(sender) = self.senders.get_mut(slot as usize) else { return };
+        sender.unused += add;
+        sender.drained = false;
+        if is_spare {
+            sender.spare += add;
+        } else {
+            self.reserved += u64::from(add);
+        }
+        self.needs.remove(slot);
+        self.requeue(slot);
         self.schedule_review(slot, now);
     }
 
-    /// Deliveries stop waiting: it holds less. In a list already, it stays where it is, unless it has nothing now.
+    /// Whether no sender is owed a flow.
     #[inline]
-    fn stop_waiting(&mut self, slot: u32, count: u32, assigned: bool, placing: Placing) {
-        let Some(sender) = self.senders.get_mut(slot as usize) else {
-            debug_assert!(false, "unknown sender");
-            return;
-        };
-        debug_assert!(sender.waiting >= count);
-        self.waiting -= u64::from(count.min(sender.waiting));
-        sender.waiting = sender.waiting.saturating_sub(count);
-        sender.unsettled = sender.unsettled.saturating_add(if assigned { count } else { 0 });
-        if sender.held() == 0 {
-            self.update(slot, placing, |_| ());
-        } else if self.needs.list_of(slot).is_none() && !sender.left && !sender.anonymous {
-            if let Some(list) = Self::need_of(sender, placing, None) {
-                self.needs.push(list, slot);
-            }
-        }
+    pub fn is_content(&self) -> bool {
+        let needy = (need::STARVED..need::BORROW + 1).map(|queue| self.needs.length(queue)).sum::<u32>();
+        needy + self.asks.length(ask::PENDING) + self.asks.length(ask::REFRESH) == 0
     }
 
     #[inline]
-    pub(super) fn assigned(&mut self, slot: u32, count: u32, placing: Placing) {
-        self.stop_waiting(slot, count, true, placing);
-    }
-
-    /// A waiting delivery is done with.
-    #[inline]
-    pub(super) fn left_waiting(&mut self, slot: u32, placing: Placing) {
-        self.stop_waiting(slot, 1, false, placing);
-    }
-
-    /// Its window is smaller: it may be below the share now.
-    #[inline]
-    pub(super) fn settled(&mut self, slot: u32, count: u32, placing: Placing) {
-        let Some(sender) = self.senders.get_mut(slot as usize) else {
-            debug_assert!(false, "unknown sender");
-            return;
-        };
-        debug_assert!(sender.unsettled >= count);
-        sender.unsettled = sender.unsettled.saturating_sub(count);
-        match self.needs.list_of(slot) {
-            Some(need::STARVED | need::BELOW | need::DRY) => {}
-            _ if sender.spare > 0 && !placing.by_capacity => {}
-            _ => self.update(slot, placing, |_| ()),
-        }
-    }
-
-    pub(super) fn unassigned(&mut self, slot: u32, placing: Placing) {
-        self.update(slot, placing, |sender| {
-            debug_assert!(sender.unsettled > 0);
-            sender.unsettled = sender.unsettled.saturating_sub(1);
-            sender.waiting = sender.waiting.saturating_add(1);
-        });
-    }
-
-    /// It gave credit back. `dry`: it is known to have nothing to send.
-    pub(super) fn returned(&mut self, slot: u32, credit: u32, round: u32, dry: bool, placing: Placing) {
-        self.update(slot, placing, |sender| {
-            sender.at_limit = false;
-            sender.returned_round = round;
-            sender.set_unused(sender.unused.saturating_sub(credit));
-            sender.asked &= sender.unused > 0;
-        });
-        let Some(sender) = self.senders.get(slot as usize) else { return };
-        let is_dry = dry && sender.held() == 0 && !sender.left && !sender.anonymous;
-        if sender.unused == 0 {
-            self.asks.remove(slot);
-        } else {
-            self.place_ask(slot);
-        }
-        if is_dry {
-            self.needs.push(need::DRY, slot);
-        }
-    }
-
-    /// Grants, and puts it behind the others of its list.
-    #[inline]
-    pub(super) fn grant(&mut self, slot: u32, add: u32, now: Time, placing: Placing) {
-        let Some(sender) = self.senders.get_mut(slot as usize) else { return };
-        let counted = sender.counted();
-        sender.unused = sender.unused.saturating_add(add);
-        if sender.held() >= sender.limit {
-            sender.at_limit = true;
-            sender.burst_since = None;
-        }
-        self.counted += u64::from(sender.counted() - counted);
-        match Self::need_of(sender, placing, None) {
-            Some(list) => self.needs.push(list, slot),
-            None => self.needs.remove(slot),
-        }
-        if !placing.by_capacity && self.reviews.list_of(slot).is_none() {
-            self.schedule_review(slot, now);
-        } else {
-            self.place_ask(slot);
-        }
-    }
-
-    /// Nobody needs more, and nobody is to be asked.
-    #[inline]
-    pub(super) fn is_content(&self) -> bool {
-        let of = |list| self.needs.length(list);
-        of(need::STARVED) + of(need::BELOW) + of(need::REST) + self.asks.length(ask::PENDING) == 0
-    }
-
-    /// Looks at those whose time has come. True: the number of active ones changed.
-    pub(super) fn review(&mut self, now: Time, placing: Placing) -> bool {
-        let active = self.active;
-        while let Some(slot) = self.reviews.first(0) {
-            if self.get(slot).is_none_or(|sender| sender.review_at > now) {
-                break;
-            }
-            self.review_one(slot, now, placing);
-        }
-        active != self.active
-    }
-
-    fn review_one(&mut self, slot: u32, now: Time, placing: Placing) {
-        let mut went_idle = false;
-        let mut again = true;
-        self.update(slot, placing, |sender| {
-            sender.spare = sender.low;
-            sender.low = sender.unused;
-            // One that used some and left some needs less. One that used none says nothing: it may be far away.
-            let least = LIMIT_MIN.min(sender.capacity.max(1));
-            if sender.used {
-                sender.limit = sender.limit.saturating_sub(sender.spare.div_ceil(DECAY)).max(least);
-            }
-            sender.exhausted = std::mem::take(&mut sender.exhausted_now);
-            let active = sender.used || sender.waiting > 0;
-            sender.used = false;
-            let was_active = sender.active;
-            sender.active = was_active && active;
-            went_idle = was_active && !active;
-            sender.review_at = now + REVIEW_PERIOD;
-            again = was_active
-                || sender.spare < sender.unused
-                || (sender.unused > 0 && sender.limit > least)
-                || sender.exhausted;
-        });
-        if went_idle {
-            self.active -= 1;
-        }
-        if again {
+    fn schedule_review(&mut self, slot: u32, now: Time) {
+        if self.reviews.list_of(slot).is_none() {
+            let sender = &mut self.senders[slot as usize];
+            (sender.low, sender.review_at) = (sender.unused, now + REVIEW_PERIOD);
             self.reviews.push(0, slot);
-        } else {
+        }
+    }
+
+    pub fn next_review(&self) -> Option<Time> {
+        Some(self.get(self.reviews.first(0)?)?.review_at)
+    }
+
+    /// Updates the spare credit and the usage of the senders whose review is due.
+    pub fn review(&mut self, now: Time) {
+        while let Some(slot) = self.reviews.first(0).filter(|_| self.next_review() <= Some(now)) {
+            let sender = &mut self.senders[slot as usize];
+            let spare = sender.spare.max(sender.low);
+            self.reserved -= u64::from(spare - std::mem::replace(&mut sender.spare, spare));
+            self.usage -= u64::from(sender.usage - sender.usage / 2);
+            sender.usage /= 2;
+            let has_sent = std::mem::take(&mut sender.sent_since_review);
+            if sender.active && !has_sent && sender.waiting == 0 {
+                sender.active = false;
+                self.active -= 1;
+            }
             self.reviews.remove(slot);
-        }
-        self.place_ask(slot);
-    }
-
-    pub(super) fn next_review(&self) -> Option<Time> {
-        let slot = self.reviews.first(0)?;
-        self.senders.get(slot as usize).map(|sender| sender.review_at)
-    }
-
-    /// Marks for asking: those that may have something to send; with `all`, each that has unused credit.
-    pub(super) fn ask(&mut self, all: bool) {
-        if all {
-            for (slot, sender) in self.senders.iter() {
-                if sender.unused > 0 && !sender.left {
-                    self.asks.push(ask::PENDING, slot as u32);
-                }
+            if sender.active || sender.usage > 0 || sender.spare < sender.unused {
+                self.schedule_review(slot, now);
             }
-            return;
-        }
-        if !std::mem::replace(&mut self.has_drained, true) {
-            let mut at = self.reviews.first(0);
-            while let Some(slot) = at {
-                at = self.reviews.next(slot);
-                self.place_ready(slot);
+            if has_sent {
+                // The engine holds small grants back.
+                self.refresh(slot);
             }
-        }
-        while let Some(slot) = self.asks.first(ask::READY) {
-            self.asks.push(ask::PENDING, slot);
+            self.requeue(slot);
         }
     }
 
-    /// Marks one as asked.
-    pub(super) fn asked(&mut self, slot: u32, placing: Placing) {
-        self.asks.push(ask::ASKED, slot);
-        self.update(slot, placing, |sender| sender.asked = true);
-    }
-
-    /// No drain waits for an answer any more.
-    pub(super) fn forget_asks(&mut self, placing: Placing) {
-        while let Some(slot) = self.asks.first(ask::PENDING) {
-            self.asks.remove(slot);
-            self.place_ask(slot);
-        }
-        while let Some(slot) = self.asks.first(ask::ASKED) {
-            self.asks.remove(slot);
-            self.update(slot, placing, |sender| sender.asked = false);
-            self.place_ask(slot);
+    fn refresh(&mut self, slot: u32) {
+        if self.senders[slot as usize].unused > 0 && self.asks.list_of(slot).is_none() {
+            self.asks.push(ask::REFRESH, slot);
         }
     }
 
-    /// Those that had nothing to send are to be opened again.
-    pub(super) fn moisten(&mut self) {
-        while let Some(slot) = self.needs.first(need::DRY) {
-            self.needs.push(need::STARVED, slot);
+    fn for_each_recent(&mut self, visit: impl Fn(&mut Self, u32)) {
+        let mut next = self.reviews.first(0);
+        while let Some(slot) = next {
+            next = self.reviews.next(slot);
+            visit(self, slot);
         }
     }
 
-    #[inline]
-    pub(super) fn counted(&self) -> u64 {
-        self.counted
+    /// Repeats the flow of the senders that were active lately. Some clients send only in response to a flow.
+    pub fn refresh_recent(&mut self) {
+        self.for_each_recent(Self::refresh);
     }
 
-    #[inline]
-    pub(super) fn waiting(&self) -> u64 {
-        self.waiting
-    }
-
-    #[inline]
-    pub(super) fn active(&self) -> u32 {
-        self.active
-    }
-
-    pub(super) fn attached(&self) -> u32 {
-        self.attached
-    }
-
-    pub(super) fn set_capacity(&mut self, slot: u32, capacity: u32, placing: Placing) {
-        self.update(slot, placing, |sender| {
-            sender.capacity = capacity;
-            sender.limit = sender.limit.min(capacity.max(1));
+    /// Asks the senders that may have something to send to drain. One with spare credit would have sent it already.
+    pub fn ask_recent(&mut self) {
+        self.for_each_recent(|all, slot| {
+            if all.get(slot).is_some_and(|sender| sender.unused > 0 && sender.spare == 0) {
+                all.asks.push(ask::PENDING, slot);
+            }
         });
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        self.attached == 0 && self.waiting == 0 && self.senders.iter().all(|(_, sender)| sender.anonymous)
+    /// Asks every sender that has credit to drain.
+    pub fn ask_all(&mut self) {
+        for (slot, _) in self.senders.iter().filter(|(_, sender)| sender.unused > 0) {
+            self.asks.push(ask::PENDING, slot as u32);
+        }
     }
 
-    pub(super) fn check_invariants(&self, placing: Placing) {
-        let all = || self.senders.iter().map(|(_, sender)| sender);
-        assert_eq!(self.counted, all().map(|sender| u64::from(sender.counted())).sum::<u64>());
-        assert_eq!(self.waiting, all().map(|sender| u64::from(sender.waiting)).sum::<u64>());
-        assert_eq!(self.active as usize, all().filter(|sender| sender.active).count());
-        assert_eq!(self.attached as usize, all().filter(|sender| !sender.left && !sender.anonymous).count());
-        for (slot, sender) in self.senders.iter() {
-            let slot = slot as u32;
-            assert!(sender.spare <= sender.unused && sender.low <= sender.unused);
-            assert!(!sender.is_gone());
-            if sender.left || sender.anonymous {
-                assert_eq!(self.needs.list_of(slot), None);
-                continue;
-            }
-            assert_eq!(sender.asked, self.asks.list_of(slot) == Some(ask::ASKED));
-            let asked = matches!(self.asks.list_of(slot), Some(ask::PENDING | ask::ASKED));
-            let ready = self.has_drained && self.is_ready(slot, sender);
-            assert!(asked || ready == (self.asks.list_of(slot) == Some(ask::READY)));
-            assert!(sender.limit <= sender.capacity.max(1));
-            let starved = matches!(self.needs.list_of(slot), Some(need::STARVED | need::DRY));
-            assert!(placing.by_capacity || starved == (sender.held() == 0));
-            // What isn't spare is looked at again.
-            assert!(sender.unused == sender.spare || placing.by_capacity || self.reviews.list_of(slot).is_some());
-            assert!(!sender.active || self.reviews.list_of(slot).is_some());
+    /// Records that a sender was sent the drain flag.
+    pub fn asked(&mut self, slot: u32) {
+        self.asks.push(ask::ASKED, slot);
+        self.needs.remove(slot);
+    }
+
+    /// Clears the drain flag of the senders that have not answered.
+    pub fn cancel_asks(&mut self) {
+        while let Some(slot) = self.asks.first(ask::PENDING).or(self.asks.first(ask::ASKED)) {
+            self.asks.push(ask::REFRESH, slot);
+            self.requeue(slot);
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.senders.len() == 1 && self.waiting == 0
+    }
+
+    pub fn check_invariants(&self) {
+        let sum = |of: fn(&Sender) -> u32| self.senders.iter().map(|(_, sender)| u64::from(of(sender))).sum::<u64>();
+        assert_eq!(self.reserved, sum(|sender| sender.unused - sender.spare));
+        assert_eq!(self.waiting, sum(|sender| sender.waiting));
+        assert_eq!(self.usage, sum(|sender| sender.usage));
+        assert_eq!(u64::from(self.active), sum(|sender| sender.active.into()));
+        assert_eq!(u64::from(self.attached), sum(|sender| (sender.capacity > 0).into()));
+        for (slot, sender) in self.senders.iter().map(|(slot, sender)| (slot as u32, sender)) {
+            assert!(!sender.detached || sender.window() > 0);
+            let is_owed_one = matches!(self.target, Target::Share { .. }) || self.target.shortfall(sender) > 0;
+            let is_starved = matches!(self.needs.list_of(slot), Some(need::STARVED | need::NEW));
+            assert_eq!(is_starved, sender.capacity > 0 && sender.held() == 0 && is_owed_one);
+            assert!(sender.unused > 0 || self.asks.list_of(slot).is_none());
+            assert!(self.reviews.list_of(slot).is_some() || !sender.active && sender.unused == sender.spare);
         }
     }
 }
