@@ -5,3 +5,4 @@ mod conf;
 mod deployments;
 mod errors;
 mod json;
+mod slips;

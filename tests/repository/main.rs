@@ -4,3 +4,7 @@
 mod architecture;
 #[path = "../cases.rs"]
 mod cases;
+
+mod manual;
+mod reference;
+mod targets;

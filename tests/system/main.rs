@@ -33,3 +33,8 @@ mod load;
 mod shards;
 #[path = "../tools.rs"]
 mod tools;
+
+mod check;
+mod command;
+mod tool_output;
+mod tutorial;
