@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 #[derive(Debug)]
 pub struct Memory {
     limit: usize,
+    shard_share: usize,
     connections_max: usize,
     used: AtomicUsize,
     used_max: AtomicUsize,
@@ -41,7 +42,32 @@ impl Memory {
     /// `limit`: bytes. `connections_max`: see [`Self::join`].
     pub fn new(limit: usize, connections_max: usize) -> Memory {
         let zero = || AtomicUsize::new(0);
-        Memory { limit, connections_max, used: zero(), used_max: zero(), promised: zero(), connections: zero() }
+        Memory {
+            limit,
+            shard_share: limit,
+            connections_max,
+            used: zero(),
+            used_max: zero(),
+            promised: zero(),
+            connections: zero(),
+        }
+    }
+
+    /// Sets the number of shards that use this account.
+    pub(crate) fn shared_by(self, shards: usize) -> Memory {
+        Memory { shard_share: self.limit / shards, ..self }
+    }
+
+    /// Returns the limit divided by the number of shards. A shard sizes its idle buffers from this.
+    #[inline]
+    pub(crate) fn shard_share(&self) -> usize {
+        self.shard_share
+    }
+
+    /// Returns the bytes of free buffers that one pool of a shard may keep. They do not count against the limit.
+    #[inline]
+    pub(crate) fn cache_bytes_max(&self) -> usize {
+        self.shard_share / 8
     }
 
     /// Bytes.

@@ -100,7 +100,7 @@ impl Pool {
     pub fn counted(chunk_bytes: usize, kept_max: usize, memory: Arc<Memory>) -> Pool {
         Pool(Rc::new(PoolInner {
             chunk_bytes,
-            kept_max,
+            kept_max: kept_max.min(memory.cache_bytes_max() / chunk_bytes.max(1)),
             free: RefCell::new(Vec::with_capacity(kept_max.min(1024))),
             in_use: Cell::new(0),
             memory,

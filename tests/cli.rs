@@ -484,7 +484,7 @@ fn without_io_uring(errno: i32) -> Output {
     ];
     let file = File::new(&format!("ring-{errno}.conf"), "listener {\n host: 127.0.0.1\n port: 0\n}\n");
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringway"));
-    command.args(["-c", file.path()]).stdin(Stdio::null());
+    command.args(["-c", file.path(), "--io", "io_uring"]).stdin(Stdio::null());
     // SAFETY: two system calls, nothing allocated, between fork and exec.
     unsafe {
         command.pre_exec(move || {

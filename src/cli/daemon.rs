@@ -4,14 +4,15 @@
 //! that. Before the router starts the daemon has left its session, its terminal, its directory, and, where a user is
 //! given, its rights.
 
+use super::pid_file::PidFile;
 use std::ffi::CString;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsRawFd, FromRawFd};
 use std::path::Path;
 
-/// What the daemon says when it serves.
-const SERVES: &[u8] = b"ok";
+/// What the daemon says when it serves, followed by its process id.
+const SERVES: &str = "ok ";
 
 /// Who goes on from here.
 pub enum Side {
@@ -26,7 +27,7 @@ pub struct Starter(File);
 impl Starter {
     /// The router serves.
     pub fn serves(mut self) {
-        let _ = self.0.write_all(SERVES);
+        let _ = write!(self.0, "{SERVES}{}", std::process::id());
     }
 
     /// The router doesn't start.
@@ -41,11 +42,15 @@ impl Starter {
 /// The process can't be forked.
 pub fn start(pid_file: Option<&Path>, user: Option<&str>) -> io::Result<Side> {
     let (reader, writer) = pipe()?;
+    let pid_file = match pid_file.map(PidFile::open).transpose() {
+        Ok(pid_file) => pid_file,
+        Err(error) => return Ok(Side::Starter(Err(error))),
+    };
     if fork()? {
         drop(writer);
-        return Ok(Side::Starter(wait(reader)));
+        return Ok(Side::Starter(record(wait(reader), pid_file)));
     }
-    drop(reader);
+    drop((reader, pid_file));
     let starter = Starter(writer);
     // SAFETY: no arguments, and its only error is that the session is its own already.
     unsafe { libc::setsid() };
@@ -56,7 +61,7 @@ pub fn start(pid_file: Option<&Path>, user: Option<&str>) -> io::Result<Side> {
         Ok(false) => {}
         Err(error) => refuse(starter, &format!("the daemon can't be forked: {error}")),
     }
-    match settle(pid_file, user) {
+    match settle(user) {
         Ok(()) => Ok(Side::Daemon(starter)),
         Err(text) => refuse(starter, &text),
     }
@@ -68,27 +73,39 @@ fn refuse(starter: Starter, text: &str) -> ! {
 }
 
 /// The end of the daemon's start, as the one hears it who started it.
-fn wait(mut reader: File) -> Result<(), String> {
+fn wait(mut reader: File) -> Result<libc::pid_t, String> {
     let mut said = Vec::new();
     reader.read_to_end(&mut said).map_err(|error| format!("the daemon can't be heard: {error}"))?;
-    match &said[..] {
-        SERVES => Ok(()),
-        [] => Err("the daemon ended without a word".to_string()),
-        text => Err(String::from_utf8_lossy(text).into_owned()),
+    let said = String::from_utf8_lossy(&said);
+    match said.strip_prefix(SERVES).and_then(|pid| pid.parse().ok()) {
+        Some(pid) => Ok(pid),
+        None if said.is_empty() => Err("the daemon ended without a word".to_string()),
+        None => Err(said.into_owned()),
+    }
+}
+
+/// Writes the pid file if the daemon started. Stops a daemon whose pid cannot be recorded.
+fn record(started: Result<libc::pid_t, String>, pid_file: Option<PidFile<'_>>) -> Result<(), String> {
+    match (started, pid_file) {
+        (Ok(pid), Some(file)) => file.write(pid).inspect_err(|_| {
+            // SAFETY: no pointers.
+            unsafe { libc::kill(pid, libc::SIGTERM) };
+        }),
+        (Err(error), Some(file)) => {
+            file.abandon();
+            Err(error)
+        }
+        (started, None) => started.map(drop),
     }
 }
 
 /// The daemon's surroundings.
-fn settle(pid_file: Option<&Path>, user: Option<&str>) -> Result<(), String> {
+fn settle(user: Option<&str>) -> Result<(), String> {
     let null = File::options().read(true).write(true).open("/dev/null");
     let null = null.map_err(|error| format!("/dev/null can't be opened: {error}"))?;
     for standard in 0..=2 {
         // SAFETY: two descriptors that are open.
         unsafe { libc::dup2(null.as_raw_fd(), standard) };
-    }
-    if let Some(path) = pid_file {
-        std::fs::write(path, format!("{}\n", std::process::id()))
-            .map_err(|error| format!("the pid file {} can't be written: {error}", path.display()))?;
     }
     std::env::set_current_dir("/").map_err(|error| format!("/ can't be the directory: {error}"))?;
     match user {
@@ -107,6 +124,11 @@ fn become_user(name: &str) -> Result<(), String> {
             None => return Err(format!("there is no user '{name}'")),
         }
     };
+    // An unprivileged process may not set its groups, even to the ones it has.
+    // SAFETY: no arguments.
+    if uid != 0 && unsafe { libc::getuid() == uid && libc::geteuid() == uid } {
+        return Ok(());
+    }
     let check = |result: libc::c_int| match result {
         0 => Ok(()),
         _ => Err(format!("can't become the user '{name}': {}", io::Error::last_os_error())),

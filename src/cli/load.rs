@@ -2,7 +2,9 @@
 
 use super::connect::{ConnectOptions, Connection};
 use super::failure::Failure;
-use crate::load::{self, Dial, End, Figures, Moment, Plan};
+use super::units;
+use crate::client::url::Url;
+use crate::load::{self, cpu_time, Backend, Dial, End, Figures, Moment, Plan, Shape};
 use clap::{ArgAction, Args};
 use serde_json::{json, Value};
 use std::fmt::Write;
@@ -18,13 +20,25 @@ pub struct LoadArguments {
     /// Number of sender and receiver pairs, each on its own address
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pairs: u32,
-    /// Number of senders
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    /// Number of senders; with 0 the load only receives
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(..=100_000))]
     senders: Option<u32>,
-    /// Number of receivers
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    /// Number of receivers; with 0 the load only sends, and counts accepted messages
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(..=100_000))]
     receivers: Option<u32>,
-    /// Number of addresses [default: the smaller of --senders and --receivers]
+    /// Connect the receivers to this router instead of --bus; the other connection options apply to both
+    #[arg(long, value_name = "URL")]
+    receiver_bus: Option<Url>,
+    /// Links per connection, on consecutive addresses; a sender uses them in rotation
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=65_535))]
+    links: u32,
+    /// Give each sender one anonymous link, on which it sends to all addresses in rotation
+    #[arg(long)]
+    anonymous: bool,
+    /// Add the header, annotations and properties that a JMS client sends
+    #[arg(long, conflicts_with = "requests")]
+    jms: bool,
+    /// Number of addresses [default: the smaller of --senders and --receivers, times --links]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     addresses: Option<u32>,
     /// Address name, numbered if there are several [default: the address in --bus, or load]
@@ -33,9 +47,9 @@ pub struct LoadArguments {
     /// Send requests and wait for replies; latency is the round trip
     #[arg(long)]
     requests: bool,
-    /// Body size in bytes; latency needs at least 8
-    #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = clap::value_parser!(u32).range(..=1 << 30))]
-    body: u32,
+    /// Body size in bytes, such as 100 or 4k (k is 1024); latency needs at least 8
+    #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = units::body_bytes)]
+    body: usize,
     /// Send pre-settled messages
     #[arg(long)]
     settled: bool,
@@ -46,32 +60,35 @@ pub struct LoadArguments {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     outstanding: Option<u32>,
     /// Total messages per second, sent on schedule (open loop)
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = units::rate)]
     rate: Option<f64>,
-    /// Seconds to measure
-    #[arg(long, value_name = "SECS", default_value_t = 10.0, conflicts_with = "count")]
-    duration: f64,
+    /// Time to measure: seconds, or with a unit such as 500ms or 2m
+    #[arg(long, value_name = "SECS", default_value = "10", value_parser = units::duration, conflicts_with = "count")]
+    duration: Duration,
     /// Total number of messages to measure
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", value_parser = units::count)]
     count: Option<u64>,
     /// Seconds of unmeasured load at the start [default: 1; 0 with --count]
-    #[arg(long, value_name = "SECS")]
-    warm_up: Option<f64>,
+    #[arg(long, value_name = "SECS", value_parser = units::duration)]
+    warm_up: Option<Duration>,
     /// Expected copies of each message, for counting multicast losses
     #[arg(long, value_name = "N", default_value_t = 1)]
     copies: u64,
-    /// Seconds to wait at the end for missing messages
-    #[arg(long, value_name = "SECS", default_value_t = 5.0)]
-    patience: f64,
+    /// Seconds to wait at the end for missing messages; with --receiver-bus, also for credit at the start
+    #[arg(long, value_name = "SECS", default_value = "5", value_parser = units::duration)]
+    patience: Duration,
     /// Number of load threads
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1024))]
     threads: u16,
     /// Poll for this long before sleeping, to keep wake-up time out of the latency
     #[arg(long, value_name = "MICROSECONDS", default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=1_000_000))]
     busy_poll: u32,
-    /// Report this process's CPU time per message
-    #[arg(long, value_name = "PID")]
-    router_pid: Option<u32>,
+    /// I/O backend of the load generator
+    #[arg(long, value_name = "BACKEND", default_value = "auto", value_parser = ["auto", "io_uring", "epoll"])]
+    io: String,
+    /// Report the total CPU time per message of these processes, separated by commas
+    #[arg(long, value_name = "PID", action = ArgAction::Set, value_delimiter = ',', value_parser = clap::value_parser!(i32).range(1..))]
+    router_pid: Vec<i32>,
     /// Print the results as JSON
     #[arg(long)]
     json: bool,
@@ -87,16 +104,14 @@ pub struct LoadArguments {
 
 pub fn run(arguments: &LoadArguments) -> Result<String, Failure> {
     let plan = arguments.plan()?;
-    let dial = arguments.dial()?;
+    let dial = arguments.dial(&arguments.connect.bus)?;
     let mut progress = Progress::default();
     let (mut cpu_before, mut cpu_after) = (None, None);
-    if let Some(pid) = arguments.router_pid {
-        cpu_seconds(pid)?;
-    }
-    let cpu = || arguments.router_pid.and_then(|pid| cpu_seconds(pid).ok());
-    let figures = load::run(plan.clone(), dial, |moment| match moment {
-        Moment::Measuring => cpu_before = cpu(),
-        Moment::Measured => cpu_after = cpu(),
+    let cpu = || arguments.router_pid.iter().copied().map(cpu_seconds).sum::<Result<f64, Failure>>();
+    cpu()?;
+    let figures = load::run_with(plan.clone(), arguments.shape()?, dial, |moment| match moment {
+        Moment::Measuring => cpu_before = cpu().ok().filter(|_| !arguments.router_pid.is_empty()),
+        Moment::Measured => cpu_after = cpu().ok(),
         Moment::Progress { sent, received } if !arguments.quiet => progress.tell(sent, received),
         Moment::Progress { .. } => {}
     });
@@ -104,8 +119,8 @@ pub fn run(arguments: &LoadArguments) -> Result<String, Failure> {
     let cpu = cpu_before.zip(cpu_after).map(|(before, after)| after - before);
     let cpu_a_message = cpu.filter(|_| figures.messages > 0).map(|seconds| seconds * 1e6 / figures.messages as f64);
     Ok(match arguments.json {
-        true => format!("{}\n", json_figures(&plan, &figures, cpu_a_message)),
-        false => text(&figures, cpu_a_message),
+        true => format!("{}\n", json_figures(arguments, &plan, &figures, cpu_a_message)),
+        false => text(&plan, &figures, cpu_a_message),
     })
 }
 
@@ -113,18 +128,18 @@ impl LoadArguments {
     fn plan(&self) -> Result<Plan, Failure> {
         let senders = self.senders.unwrap_or(self.pairs) as usize;
         let receivers = self.receivers.unwrap_or(self.pairs) as usize;
-        let addresses = self.addresses.map_or(senders.min(receivers), |addresses| addresses as usize);
-        if addresses > senders.max(receivers) {
-            return Err(Failure::new("--addresses: more than there are senders or receivers"));
+        if senders + receivers == 0 {
+            return Err(Failure::new("--senders and --receivers cannot both be 0"));
         }
-        if self.rate.is_some_and(|rate| !(rate > 0.0 && rate.is_finite())) {
-            return Err(Failure::new("--rate: a number above 0 is wanted"));
+        let links = self.links as usize;
+        let counts = [if self.anonymous { 0 } else { senders }, receivers];
+        let fewer = counts.into_iter().filter(|count| *count > 0).min().unwrap_or(1);
+        let addresses = self.addresses.map_or(fewer * links, |addresses| addresses as usize);
+        if addresses > senders.max(receivers) * links && !(self.anonymous && receivers == 0) {
+            return Err(Failure::new("--addresses: more than there are senders or receivers; raise --links"));
         }
-        let end = match self.count {
-            Some(count) => End::Count(count),
-            None => End::After(seconds("--duration", self.duration)?),
-        };
-        let warm_up = self.warm_up.unwrap_or(if self.count.is_some() { 0.0 } else { 1.0 });
+        let end = self.count.map_or(End::After(self.duration), End::Count);
+        let warm_up = self.warm_up.unwrap_or(Duration::from_secs(if self.count.is_some() { 0 } else { 1 }));
         let given = self.address.clone().or_else(|| self.connect.bus.address.clone());
         Ok(Plan {
             senders,
@@ -132,22 +147,33 @@ impl LoadArguments {
             addresses,
             address: given.unwrap_or_else(|| "load".to_owned()),
             requests: self.requests,
-            body_bytes: self.body as usize,
+            body_bytes: self.body,
             settled: self.settled,
             credit: self.credit,
             rate: self.rate,
             outstanding: self.outstanding.unwrap_or(if self.requests && self.rate.is_none() { 1 } else { u32::MAX }),
-            warm_up: seconds("--warm-up", warm_up)?,
+            warm_up,
             end,
-            copies: self.copies,
+            copies: if receivers == 0 && !self.requests { 0 } else { self.copies },
             threads: usize::from(self.threads).min(senders.max(receivers)),
             busy_poll: Duration::from_micros(u64::from(self.busy_poll)),
-            patience: seconds("--patience", self.patience)?,
+            patience: self.patience,
         })
     }
 
-    fn dial(&self) -> Result<Dial, Failure> {
-        let options = self.connect.clone();
+    fn shape(&self) -> Result<Shape, Failure> {
+        Ok(Shape {
+            links: self.links as usize,
+            anonymous: self.anonymous,
+            jms: self.jms,
+            receiver_dial: self.receiver_bus.as_ref().map(|bus| self.dial(bus)).transpose()?,
+            backend: Backend::from_name(&self.io),
+        })
+    }
+
+    fn dial(&self, bus: &Url) -> Result<Dial, Failure> {
+        let mut options = self.connect.clone();
+        options.bus = bus.clone();
         // What is wrong with the options, or with the peer, shows here; so does how to log in.
         let probe = Connection::open(&options)?;
         let login = probe.login.clone();
@@ -160,20 +186,13 @@ impl LoadArguments {
     }
 }
 
-fn seconds(option: &str, given: f64) -> Result<Duration, Failure> {
-    Duration::try_from_secs_f64(given).map_err(|_| Failure::new(format!("{option}: {given} is no number of seconds")))
-}
-
-/// User and system time of a process so far (proc(5), `stat`).
-fn cpu_seconds(pid: u32) -> Result<f64, Failure> {
-    let file = format!("/proc/{pid}/stat");
-    let text = std::fs::read_to_string(&file).map_err(|error| Failure::new(format!("{file}: {error}")))?;
-    // The name, in brackets, may hold anything; utime and stime are the 12th and 13th behind it.
-    let fields = text.rsplit(')').next().unwrap_or_default().split_whitespace();
-    let ticks: f64 = fields.skip(11).take(2).filter_map(|field| field.parse::<f64>().ok()).sum();
-    // SAFETY: no pointers.
-    let ticks_a_second = unsafe { libc::sysconf(libc::_SC_CLK_TCK) };
-    Ok(ticks / ticks_a_second as f64)
+/// Returns the user and system time of a process so far.
+fn cpu_seconds(pid: i32) -> Result<f64, Failure> {
+    let mut clock = 0;
+    // SAFETY: `clock` is valid for writing.
+    let exists = unsafe { libc::clock_getcpuclockid(pid, &mut clock) } == 0;
+    let time = if exists { cpu_time(clock) } else { None };
+    time.map(|time| time.as_secs_f64()).ok_or_else(|| Failure::new(format!("--router-pid: there is no process {pid}")))
 }
 
 #[derive(Default)]
@@ -190,7 +209,7 @@ impl Progress {
     }
 }
 
-fn text(figures: &Figures, cpu_a_message: Option<f64>) -> String {
+fn text(plan: &Plan, figures: &Figures, cpu_a_message: Option<f64>) -> String {
     let mut out = String::new();
     let mut line = |name: &str, value: String| writeln!(out, "{name:<12}{value}").expect("a string takes all");
     line("throughput", format!("{:.0} messages/s", figures.messages_per_second));
@@ -215,21 +234,27 @@ fn text(figures: &Figures, cpu_a_message: Option<f64>) -> String {
         ("other", outcomes.other),
     ];
     let others = others.iter().filter(|(_, count)| *count > 0).map(|(name, count)| format!(", {count} {name}"));
-    line("outcomes", format!("{} accepted{}", outcomes.accepted, others.collect::<String>()));
-    line("lost", format!("{} of {}", figures.lost, figures.sent));
+    let scope = if plan.warm_up.is_zero() { "" } else { " (including the warm-up)" };
+    line("outcomes", format!("{} accepted{}{scope}", outcomes.accepted, others.collect::<String>()));
+    if plan.senders > 0 && plan.copies > 0 {
+        line("lost", format!("{} of {}{scope}", figures.lost, figures.sent * plan.copies));
+    }
     if let Some(microseconds) = cpu_a_message {
         line("router CPU", format!("{microseconds:.3} µs a message"));
     }
     out
 }
 
-fn json_figures(plan: &Plan, figures: &Figures, cpu_a_message: Option<f64>) -> Value {
+fn json_figures(arguments: &LoadArguments, plan: &Plan, figures: &Figures, cpu_a_message: Option<f64>) -> Value {
     let mut value = json!(figures);
     value["router_cpu_microseconds_per_message"] = json!(cpu_a_message);
     value["load"] = json!({
         "senders": plan.senders,
         "receivers": plan.receivers,
         "addresses": plan.addresses,
+        "links": arguments.links,
+        "anonymous": arguments.anonymous,
+        "jms": arguments.jms,
         "requests": plan.requests,
         "body_bytes": plan.body_bytes,
         "settled": plan.settled,

@@ -10,14 +10,17 @@ mod agent;
 mod connect;
 mod daemon;
 mod failure;
+mod generate;
 mod hint;
 mod load;
 mod manage;
 mod paths;
+mod pid_file;
 mod serve;
 mod stat;
 mod tools;
 mod top;
+mod units;
 
 use crate::config::{LogOutput, Unsupported};
 use crate::control;
@@ -44,6 +47,15 @@ struct Arguments {
     /// Number of routing threads, at most one per available core (overrides workerThreads)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     shards: Option<u16>,
+    /// I/O backend; auto uses io_uring where it is available and epoll elsewhere (overrides ioBackend)
+    #[arg(long, value_name = "BACKEND", value_parser = ["auto", "io_uring", "epoll"])]
+    io: Option<String>,
+    /// Run on these CPUs, such as 0-3,8 (overrides cpuList)
+    #[arg(long, value_name = "LIST")]
+    cpus: Option<control::CpuList>,
+    /// Pin each shard to a CPU; auto pins unless a CPU quota applies (overrides cpuPinning)
+    #[arg(long, value_name = "WHEN", value_parser = ["auto", "on", "off"])]
+    pin: Option<String>,
     /// Poll for this long before sleeping: lower latency, more CPU (overrides busyPollMicroseconds)
     #[arg(long, value_name = "MICROSECONDS", value_parser = clap::value_parser!(u32).range(..=1_000_000))]
     busy_poll: Option<u32>,
@@ -78,7 +90,12 @@ impl Arguments {
     }
 
     fn overrides(&self) -> control::Overrides {
-        control::Overrides {}
+        let host = control::HostOptions {
+            io_backend: self.io.clone(),
+            cpu_list: self.cpus.clone(),
+            cpu_pinning: self.pin.clone(),
+        };
+        control::Overrides { host }
     }
 }
 

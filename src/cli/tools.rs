@@ -1,6 +1,7 @@
 //! The tools: subcommands of the program, or names that it is called by.
 
 use super::failure::Failure;
+use super::generate::{self, Generate};
 use super::load::{self, LoadArguments};
 use super::manage::{self, ManageArguments};
 use super::stat::{self, StatArguments};
@@ -17,6 +18,9 @@ pub enum Tool {
     Manage(Box<ManageArguments>),
     Top(Box<TopArguments>),
     Load(Box<LoadArguments>),
+    /// Generate manual pages or shell completions
+    #[command(subcommand)]
+    Generate(Generate),
 }
 
 /// Names that the program may be called by (as a link of that name), so that scripts go on working.
@@ -38,6 +42,7 @@ pub fn run(tool: Tool) -> ExitCode {
         Tool::Stat(arguments) => stat::run(&arguments),
         Tool::Manage(arguments) => manage::run(&arguments),
         Tool::Top(arguments) => top::run(&arguments),
+        Tool::Generate(what) => generate::run(&what),
         Tool::Load(arguments) => load::run(&arguments),
     };
     match text.and_then(|text| print(&crate::text::escape_lines(&text))) {

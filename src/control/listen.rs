@@ -57,7 +57,25 @@ pub fn bind(listener: &ListenerConfig) -> Result<Vec<TcpListener>, BindError> {
         let error = io::Error::new(ErrorKind::NotFound, "the host has no address of that family");
         return Err(fault(place)(error));
     }
-    addresses.into_iter().map(|address| bind_one(address, true).map_err(fault(address.to_string()))).collect()
+    bind_available(&addresses).map_err(|(address, error)| fault(address.to_string())(error))
+}
+
+/// Binds those of a host name's addresses that this machine has: `localhost` resolves to `::1` even with IPv6 off.
+/// Fails if there is none, and on any other error.
+fn bind_available(addresses: &[SocketAddr]) -> Result<Vec<TcpListener>, (SocketAddr, io::Error)> {
+    let (mut sockets, mut unavailable) = (Vec::new(), None);
+    for &address in addresses {
+        match bind_one(address, true) {
+            Ok(socket) => sockets.push(socket),
+            Err(error) if is_unavailable(&error) => unavailable = unavailable.or(Some((address, error))),
+            Err(error) => return Err((address, error)),
+        }
+    }
+    unavailable.filter(|_| sockets.is_empty()).map_or(Ok(sockets), Err)
+}
+
+fn is_unavailable(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EAFNOSUPPORT | libc::EADDRNOTAVAIL))
 }
 
 fn is_of(family: Option<AddressFamily>, address: &SocketAddr) -> bool {
@@ -76,9 +94,7 @@ fn bind_all(listener: &ListenerConfig) -> Result<TcpListener, BindError> {
         Some(AddressFamily::Ipv4) => bind_one(v4, false),
         Some(AddressFamily::Ipv6) => bind_one(v6, true),
         None => match bind_one(v6, false) {
-            Err(error) if matches!(error.raw_os_error(), Some(libc::EAFNOSUPPORT | libc::EADDRNOTAVAIL)) => {
-                bind_one(v4, false)
-            }
+            Err(error) if is_unavailable(&error) => bind_one(v4, false),
             result => result,
         },
     };

@@ -12,14 +12,14 @@
 //! - the router listens before it says so, and says what was wrong before it ends with an error;
 //! - an output of the log is waited for when the router starts and when it ends, a second at most, and never between.
 //!
-//! Files: `cores` (how many shards, and where), `settings` (a configuration in the words of engine and routing), `listen`
+//! Files: `host` (I/O backend and sizing), `settings` (a configuration in the words of engine and routing), `listen`
 //! (sockets), `log` (writing it), `report` (what shards tell, in the words of the log), `shards` (asking them),
 //! `management` (answering requests), `http`.
 
 mod change;
 mod connectors;
-mod cores;
 mod endpoints;
+mod host;
 mod http;
 mod kept;
 mod listen;
@@ -33,10 +33,12 @@ mod services;
 mod settings;
 mod shards;
 
+pub(crate) use host::{CpuList, HostOptions};
 pub use listen::BindError;
 pub use log::LogError;
 pub use settings::check;
 
+use self::host::{systemd, EventReader, IoStatus, Runtime};
 use self::http::Http;
 use self::log::Log;
 use self::management::{Known, Management};
@@ -46,6 +48,7 @@ use self::shards::Shards;
 use crate::config::Config;
 use crate::link::Mode;
 use crate::log::{Level, Module};
+use crate::memory::Memory;
 use crate::routing::EdgeOutbox;
 use crate::shard::{self, Mailbox, Order, Report, Reports, ShardError, ShardHandle, ShardSettings};
 use std::cell::{Cell, RefCell};
@@ -116,7 +119,9 @@ pub struct Options {
 
 /// Command-line settings beyond [`Options`].
 #[derive(Default)]
-pub(crate) struct Overrides {}
+pub(crate) struct Overrides {
+    pub host: HostOptions,
+}
 
 /// Runs a router to its orderly end. `listening` is called once, when it serves, with where it listens.
 pub fn run(config: &Config, options: Options, listening: impl FnOnce(&[SocketAddr])) -> Result<(), ControlError> {
@@ -134,18 +139,19 @@ pub(crate) fn run_with(
     mask_signals(libc::SIG_BLOCK);
     let mut log = Log::open(config)?;
     let router_id = settings::router_id(config);
-    let memory = Arc::new(memory::account(&config.router));
     announce(config, &router_id, &mut log);
+    let sizing = host::size(config, options.shards, &overrides.host, &mut log)?;
+    let memory = Memory::new(sizing.memory_limit_bytes, config.router.connections_max as usize);
+    let memory = Arc::new(memory.shared_by(sizing.cores.len()));
     let services = Services::new(config, &router_id, &memory, &mut log)?;
     services.check_connectors(config)?;
     let Sockets { listeners, endpoints, http, places } = bind(config, &services, &mut log)?;
     if let Err(error) = shard::raise_descriptor_limit() {
         log.write(Module::Server, Level::Warning, format_args!("the limit of open files can't be raised: {error}"));
     }
-    let cores = cores::choose(options.shards.or(config.router.worker_threads), &mut log);
     let busy_poll = options.busy_poll_microseconds.unwrap_or(config.router.busy_poll_microseconds);
     let settings = ShardSettings {
-        cores,
+        cores: sizing.cores,
         router: settings::router(config, &router_id, &memory)?,
         busy_poll: Duration::from_micros(u64::from(busy_poll)),
         stop_deadline: STOP_DEADLINE,
@@ -154,10 +160,12 @@ pub(crate) fn run_with(
     };
     let running = change::Listeners::new(config, &listeners, places.len() as u32, &router_id, &memory);
     let setup = services.shard_setup(config, &overrides);
-    let listeners = listeners.into_iter().zip(endpoints).collect();
-    let shards = shard::spawn_with(settings, setup, listeners).map_err(ControlError::Shard)?;
-    // Behind the shards: where io_uring is missing, their error says what to do.
-    let runtime = match tokio_uring::Runtime::new(&tokio_uring::builder()) {
+    let (settings, setup) = (Arc::new(settings), Arc::new(setup));
+    let listeners: Vec<_> = listeners.into_iter().zip(endpoints).collect();
+    let spawn = move |backend| shard::spawn_with(settings.clone(), setup.clone(), backend, listeners.clone());
+    let (shards, io) =
+        host::start_shards(overrides.host.backend(config), &mut log, spawn).map_err(ControlError::Shard)?;
+    let runtime = match Runtime::new(io.backend) {
         // Never dropped: that would wait for its threads, and looking up a name or opening a file may take for ever.
         Ok(runtime) => ManuallyDrop::new(runtime),
         Err(error) => {
@@ -180,7 +188,7 @@ pub(crate) fn run_with(
     let figures = settings::figures(config, &router_id, shards.len());
     let known = Known::new(config, figures, running, services)?;
     let reporter = Rc::new(RefCell::new(Reporter::new(log, places)));
-    let result = runtime.block_on(serve(shards, http, reporter.clone(), known));
+    let result = runtime.block_on(serve(&runtime, io, shards, http, reporter.clone(), known));
     reporter.borrow_mut().memory(&memory);
     reporter.borrow_mut().stopped(&result);
     reporter.borrow_mut().log().close();
@@ -261,6 +269,8 @@ fn announce(config: &Config, router_id: &str, log: &mut Log) {
 
 /// Until the shards' threads have ended: signals stop them, their reports are logged, requests answered.
 async fn serve(
+    runtime: &Runtime,
+    io: IoStatus,
     shards: Vec<ShardHandle>,
     http: Vec<http::Bound>,
     reporter: Rc<RefCell<Reporter>>,
@@ -270,7 +280,7 @@ async fn serve(
     let Some(reports) = mailboxes.first().map(|mailbox| mailbox.reports().clone()) else { return Ok(()) };
     let is_over = Rc::new(Cell::new(false));
     let asked = Shards::new(mailboxes.iter().cloned());
-    let pages = Http::new(asked.clone(), SystemTime::now());
+    let pages = Http::new(asked.clone(), SystemTime::now(), io);
     for bound in http {
         pages.listen(bound).map_err(ControlError::Runtime)?;
     }
@@ -278,7 +288,8 @@ async fn serve(
     management.start_services();
     let ears =
         Ears { shards: asked, management: management.clone(), reporter: reporter.clone(), is_over: is_over.clone() };
-    let reading = tokio_uring::spawn(hear(reports.clone(), mailboxes.clone(), ears));
+    let bell = runtime.watch(reports.bell()).map_err(ControlError::Runtime)?;
+    let reading = tokio_uring::spawn(hear(bell, reports.clone(), mailboxes.clone(), ears));
     let threads = shards.into_iter().map(|shard| shard.thread).collect();
     let result = wait_for_end(&mailboxes, threads, &management).await;
     // The reader of reports may still be waiting for one: let it see that there is none to come.
@@ -306,6 +317,7 @@ async fn wait_for_end(
     let mut hangup = signal(SignalKind::hangup()).map_err(ControlError::Runtime)?;
     let mut counters = signal(SignalKind::user_defined1()).map_err(ControlError::Runtime)?;
     mask_signals(libc::SIG_UNBLOCK);
+    systemd::ready();
     let mut ending = tokio::task::JoinSet::new();
     for thread in threads {
         ending.spawn_blocking(move || join(thread));
@@ -326,7 +338,7 @@ async fn wait_for_end(
             _ = quit.recv() => Some(libc::SIGQUIT),
             _ = hangup.recv() => {
                 reporter.borrow_mut().reopen_log();
-                tokio_uring::spawn(management.clone().reload_services());
+                tokio_uring::spawn(systemd::reloading(management.clone().reload_services()));
                 continue;
             }
             _ = counters.recv() => {
@@ -343,6 +355,7 @@ async fn wait_for_end(
             reporter.borrow_mut().stopping(number);
         }
         if !std::mem::replace(&mut is_stopping, true) {
+            systemd::stopping();
             order_all(mailboxes, || Order::Stop).await;
         }
     }
@@ -368,19 +381,12 @@ struct Ears {
 }
 
 /// Takes answers and reports whenever the bell rings, until the shards have stopped.
-async fn hear(reports: Arc<Reports>, mailboxes: Rc<[Arc<Mailbox>]>, ears: Ears) {
-    let bell = match reports.bell().try_clone_to_owned() {
-        Ok(bell) => tokio_uring::fs::File::from_std(std::fs::File::from(bell)),
-        Err(error) => return ears.reporter.borrow_mut().deaf(&error),
-    };
+async fn hear(bell: EventReader, reports: Arc<Reports>, mailboxes: Rc<[Arc<Mailbox>]>, ears: Ears) {
     let heard = Rc::new(Notify::new());
     tokio_uring::spawn(memory::purge_behind(heard.clone()));
-    let mut buffer = vec![0u8; 8];
     let mut events: Vec<Events> = mailboxes.iter().map(|_| Events::default()).collect();
     while !ears.is_over.get() {
-        let (result, returned) = bell.read_at(buffer, 0).await;
-        buffer = returned;
-        if let Err(error) = result {
+        if let Err(error) = bell.wait().await {
             return ears.reporter.borrow_mut().deaf(&error);
         }
         reports.heard();

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// What only the other rooms can say of a configuration's being right. The line and what is wrong there.
 pub fn check(config: &Config) -> Result<(), (usize, String)> {
-    match router(config, "check", &Arc::default()) {
+    match router(config, "check", &Arc::default()).and(super::host::configured_cpus(config)) {
         Err(ControlError::Configuration(line, text)) => Err((line, text)),
         _ => Ok(()),
     }

@@ -21,6 +21,7 @@ pub struct Outputs {
     free: Vec<Transmit>,
     /// What `free` has room for.
     bytes: usize,
+    kept_bytes_max: usize,
     /// What those that are lent have room for.
     lent: usize,
     /// The same, as the account knows it.
@@ -30,7 +31,8 @@ pub struct Outputs {
 
 impl Outputs {
     pub fn new(memory: Arc<Memory>) -> Outputs {
-        Outputs { free: Vec::new(), bytes: 0, lent: 0, told: 0, memory }
+        let kept_bytes_max = KEPT_BYTES_MAX.min(memory.cache_bytes_max());
+        Outputs { free: Vec::new(), bytes: 0, kept_bytes_max, lent: 0, told: 0, memory }
     }
 
     /// An empty buffer: the one that was in use last, else a new one.
@@ -103,7 +105,7 @@ impl Outputs {
     pub fn put(&mut self, transmit: Transmit) {
         let bytes = transmit.capacity();
         self.note(bytes, 0);
-        if bytes >= FIRST_BYTES && self.bytes + bytes <= KEPT_BYTES_MAX && !self.memory.is_tight() {
+        if bytes >= FIRST_BYTES && self.bytes + bytes <= self.kept_bytes_max && !self.memory.is_tight() {
             self.bytes += bytes;
             self.free.push(transmit);
         }

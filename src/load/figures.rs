@@ -57,13 +57,19 @@ impl Tally {
         }
     }
 
+    /// Counts a message towards the throughput.
     #[inline]
-    pub fn arrived(&mut self, stamp: Option<Time>, now: Time, (from, to): (Time, Time)) {
-        self.received += 1;
+    pub fn count(&mut self, now: Time, (from, to): (Time, Time)) {
         if now >= from && now < to {
             self.measured += 1;
             self.last = now;
         }
+    }
+
+    #[inline]
+    pub fn arrived(&mut self, stamp: Option<Time>, now: Time, (from, to): (Time, Time)) {
+        self.received += 1;
+        self.count(now, (from, to));
         if let Some(stamp) = stamp.filter(|stamp| *stamp >= from && *stamp < to) {
             self.latency.saturating_record((now.since(stamp).as_nanos() as u64).max(1));
         }

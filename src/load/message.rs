@@ -18,24 +18,50 @@ pub struct Maker {
     scratch: Vec<u8>,
     /// What a large body ends with.
     rest: Option<Range>,
+    /// Per address: its name and the encoded sections before the body. Empty if messages have only a body.
+    heads: Vec<(String, Vec<u8>)>,
+    selected: usize,
 }
 
 impl Maker {
     pub fn new(pool: Pool, body_bytes: usize) -> Maker {
         let rest = (body_bytes > COPIED_BYTES_MAX).then(|| Range::copied(&vec![b'x'; body_bytes - STAMP_BYTES]));
-        Maker { packer: Packer::new(pool), body_bytes, scratch: Vec::new(), rest }
+        Maker { packer: Packer::new(pool), body_bytes, scratch: Vec::new(), rest, heads: Vec::new(), selected: 0 }
     }
 
-    /// A message that only has a body.
+    /// Makes every message name one of `addresses`, and with `jms` carry the sections that a JMS client adds.
+    pub fn set_addresses(&mut self, addresses: impl Iterator<Item = String>, jms: bool) {
+        let head = |address: String| {
+            let mut head = Vec::new();
+            match jms {
+                true => jms_sections(&mut head, &address),
+                false => properties(&mut head, Some(&address), None, encode::null),
+            }
+            (address, head)
+        };
+        self.heads = addresses.map(head).collect();
+    }
+
+    /// Selects the address of the following messages, modulo the number of addresses.
+    #[inline]
+    pub fn select(&mut self, address: usize) {
+        self.selected = address.checked_rem(self.heads.len()).unwrap_or(0);
+    }
+
+    /// A message that expects no reply.
     pub fn plain(&mut self, stamp: Time) -> Payload {
         self.scratch.clear();
+        if let Some((_, head)) = self.heads.get(self.selected) {
+            self.scratch.extend_from_slice(head);
+        }
         self.body(stamp)
     }
 
     /// A request that wants its reply at an address.
     pub fn request(&mut self, stamp: Time, reply_to: &str, correlation_id: u64) -> Payload {
         self.scratch.clear();
-        properties(&mut self.scratch, None, Some(reply_to), |out| encode::ulong(out, correlation_id));
+        let to = self.heads.get(self.selected).map(|(address, _)| address.as_str());
+        properties(&mut self.scratch, to, Some(reply_to), |out| encode::ulong(out, correlation_id));
         self.body(stamp)
     }
 
@@ -83,6 +109,36 @@ fn properties(out: &mut Vec<u8>, to: Option<&str>, reply_to: Option<&str>, corre
     encode::finish(out, list, code::LIST8, 6);
 }
 
+/// Writes a header, message annotations, properties and application properties in the style of a JMS `BytesMessage`.
+fn jms_sections(out: &mut Vec<u8>, to: &str) {
+    let mut section = |descriptor, code, count, fields: &dyn Fn(&mut Vec<u8>)| {
+        encode::descriptor(out, descriptor);
+        let compound = encode::begin(out);
+        fields(out);
+        encode::finish(out, compound, code, count);
+    };
+    section(descriptor::HEADER, code::LIST8, 2, &|out| {
+        encode::boolean(out, false);
+        encode::ubyte(out, 4);
+    });
+    section(descriptor::MESSAGE_ANNOTATIONS, code::MAP8, 4, &|out| {
+        for (key, value) in [("x-opt-jms-dest", 0), ("x-opt-jms-msg-type", 3)] {
+            encode::symbol(out, key);
+            out.extend_from_slice(&[code::BYTE, value]);
+        }
+    });
+    section(descriptor::PROPERTIES, code::LIST8, 7, &|out| {
+        encode::string(out, "ID:00000000-0000-4000-8000-000000000000:1:1:1-1");
+        encode::null(out);
+        encode::string(out, to);
+        (0..3).for_each(|_| encode::null(out));
+        encode::symbol(out, "application/octet-stream");
+    });
+    section(descriptor::APPLICATION_PROPERTIES, code::MAP8, 4, &|out| {
+        ["source", "ringway-load", "kind", "benchmark"].iter().for_each(|text| encode::string(out, text));
+    });
+}
+
 /// The reply to a request: its body with its correlation-id, to where it said. None: it said nothing.
 pub fn reply(request: &[u8]) -> Option<Vec<u8>> {
     let head = Head::scan(request).ok()?;
@@ -104,9 +160,11 @@ pub fn reply(request: &[u8]) -> Option<Vec<u8>> {
 /// When a message was to be sent. None: its body is too short, or nothing of ours.
 pub fn stamp(message: &Payload) -> Option<Time> {
     let first = message.ranges().first()?.as_slice();
-    let found = match binary(first) {
-        Some(body) => body.get(..STAMP_BYTES)?.try_into().ok(),
-        // Sections before the body, or a piece that ends within them.
+    let body = binary(first).or_else(|| binary(first.get(Head::scan(first).ok()?.body..)?));
+    let found = match body.and_then(|body| body.get(..STAMP_BYTES)) {
+        Some(stamp) => stamp.try_into().ok(),
+        None if message.ranges().len() == 1 => None,
+        // The first piece ends before the stamp does.
         None => {
             let whole = message.to_vec();
             let body = Head::scan(&whole[..]).ok()?.body;

@@ -12,17 +12,19 @@
 //! (bytes with a stamp), `figures` (what came of it).
 
 mod figures;
+mod links;
 mod message;
 mod peer;
 mod worker;
 
+pub(crate) use crate::shard::{cpu_time, Backend};
 pub use figures::{Figures, Latency, Outcomes};
 
 use crate::ids::ShardId;
 use crate::mesh::Lanes;
 use crate::payload::Pool;
 use crate::security::Login;
-use crate::shard::{Mailbox, Order, Place, Reports, Turn};
+use crate::shard::{Io, Mailbox, Order, Place, Reports, Turn};
 use crate::time::Time;
 use figures::Tally;
 use peer::Part;
@@ -89,6 +91,26 @@ impl Plan {
     }
 }
 
+/// Settings beyond [`Plan`].
+pub(crate) struct Shape {
+    /// Links per connection. Link k of connection n uses address n × links + k, modulo the number of addresses.
+    pub links: usize,
+    /// Each sender has one anonymous link and sends to all addresses in rotation.
+    pub anonymous: bool,
+    /// Messages carry the header, annotations and properties of a JMS client.
+    pub jms: bool,
+    /// How receivers connect, if not to the senders' peer.
+    pub receiver_dial: Option<Dial>,
+    /// `None`: io_uring if it is available, else epoll.
+    pub backend: Option<Backend>,
+}
+
+impl Default for Shape {
+    fn default() -> Shape {
+        Shape { links: 1, anonymous: false, jms: false, receiver_dial: None, backend: None }
+    }
+}
+
 /// How connections are made.
 pub struct Dial {
     pub connect: Box<dyn Fn() -> Result<TcpStream, String> + Send + Sync>,
@@ -122,11 +144,13 @@ pub enum Moment {
 
 /// What the threads share: a few words, each written by one side.
 pub(crate) struct Shared {
+    shape: Shape,
     /// Nanoseconds since the origin when sending begins, when messages count, and when no more are sent.
     start: AtomicU64,
     measure: AtomicU64,
     stop: AtomicU64,
     ready: AtomicUsize,
+    senders_with_credit: AtomicUsize,
     senders_done: AtomicUsize,
     counts: Vec<Counts>,
     failure: Mutex<Option<String>>,
@@ -139,11 +163,15 @@ pub(crate) struct Counts {
     sent: AtomicU64,
     received: AtomicU64,
     settled: AtomicU64,
+    /// Released or rejected, and so not worth waiting for.
+    refused: AtomicU64,
 }
 
 impl Shared {
-    fn new(threads: usize) -> Shared {
+    fn new(threads: usize, shape: Shape) -> Shared {
         Shared {
+            shape,
+            senders_with_credit: AtomicUsize::new(0),
             start: AtomicU64::new(u64::MAX),
             measure: AtomicU64::new(u64::MAX),
             stop: AtomicU64::new(u64::MAX),
@@ -175,9 +203,19 @@ struct Running {
 }
 
 /// Makes the load, and gives what came of it. `watch` is told of each moment as it comes.
-pub fn run(plan: Plan, dial: Dial, mut watch: impl FnMut(Moment)) -> Result<Figures, LoadError> {
+pub fn run(plan: Plan, dial: Dial, watch: impl FnMut(Moment)) -> Result<Figures, LoadError> {
+    run_with(plan, Shape::default(), dial, watch)
+}
+
+/// As [`run`], with all settings.
+pub(crate) fn run_with(
+    plan: Plan,
+    shape: Shape,
+    dial: Dial,
+    mut watch: impl FnMut(Moment),
+) -> Result<Figures, LoadError> {
     let plan = Arc::new(plan);
-    let (shared, dial, origin) = (Arc::new(Shared::new(plan.threads)), Arc::new(dial), Instant::now());
+    let (shared, dial, origin) = (Arc::new(Shared::new(plan.threads, shape)), Arc::new(dial), Instant::now());
     let mut threads = Vec::new();
     for number in 0..plan.threads {
         threads.push(spawn(number, &plan, &dial, &shared, origin)?);
@@ -234,10 +272,15 @@ fn work(
     unsafe { libc::prctl(libc::PR_SET_TIMERSLACK, 1) };
     let pool = Pool::new(CHUNK_BYTES, CHUNKS_KEPT_MAX);
     let worker = Worker::new(number, plan.clone(), shared.clone(), pool);
-    let mut turn =
-        Turn::new(worker, Arc::default(), place, STOP_DEADLINE, plan.busy_poll).map_err(|error| error.to_string())?;
+    let open = |backend| Io::open(backend, Arc::default());
+    let io = match shared.shape.backend {
+        Some(backend) => open(backend),
+        None => open(Backend::IoUring).or_else(|_| open(Backend::Epoll)),
+    };
+    let mut turn = Turn::with_io(worker, io.map_err(|error| error.to_string())?, place, STOP_DEADLINE, plan.busy_poll);
     // Receivers first: what is sent to nobody is refused by some peers.
     for (part, count) in [(Part::Receiver, plan.receivers), (Part::Sender, plan.senders)] {
+        let dial = shared.shape.receiver_dial.as_ref().filter(|_| part == Part::Receiver).unwrap_or(dial);
         for index in (0..count).filter(|index| index % plan.threads == number) {
             let stream = (dial.connect)()?;
             stream.set_nodelay(true).map_err(|error| error.to_string())?;
@@ -263,6 +306,13 @@ fn conduct(plan: &Plan, shared: &Shared, origin: Instant, watch: &mut impl FnMut
             let ready = shared.ready.load(Ordering::Relaxed);
             return Err(LoadError(format!("{} of {peers} links were not attached in time", peers - ready)));
         }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    // In a network, senders get credit only once their router has learnt of the receivers.
+    let attached = Instant::now();
+    let lacks_credit = || shared.senders_with_credit.load(Ordering::Relaxed) < plan.senders;
+    while shared.shape.receiver_dial.is_some() && lacks_credit() && attached.elapsed() < plan.patience {
+        shared.check()?;
         std::thread::sleep(Duration::from_millis(1));
     }
     let start = origin.elapsed() + Duration::from_millis(10);
@@ -291,11 +341,18 @@ fn wait_for_end(
         std::thread::sleep(Duration::from_millis(2));
         shared.check()?;
         let now = origin.elapsed();
+        // Read first, so that `sent` includes all that the finished senders sent.
+        let finished = shared.senders_done.load(Ordering::Acquire);
         let (sent, received) = (shared.sum(|counts| &counts.sent), shared.sum(|counts| &counts.received));
         let settled = shared.sum(|counts| &counts.settled);
         let over = matches!(plan.end, End::After(duration) if now >= measure + duration);
-        let senders_done = shared.senders_done.load(Ordering::Acquire) >= plan.senders;
-        let has_all = senders_done && received >= sent * plan.copies && (plan.settled || settled >= sent);
+        let senders_done = match plan.end {
+            _ if plan.senders > 0 => finished >= plan.senders,
+            End::Count(count) => received >= count,
+            End::After(_) => over,
+        };
+        let expected = sent.saturating_sub(shared.sum(|counts| &counts.refused)) * plan.copies;
+        let has_all = senders_done && received >= expected && (plan.settled || settled >= sent);
         if moved.0 != received + settled || !senders_done {
             moved = (received + settled, now);
         }

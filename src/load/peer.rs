@@ -4,8 +4,9 @@
 //! that the peer makes for its replies, and the receiver an anonymous one to send them on.
 
 use super::figures::Tally;
+use super::links::{Arriving, Links};
 use super::message::{self, Maker};
-use super::{Dial, Plan};
+use super::{Dial, Plan, Shape};
 use crate::client::{Client, PRODUCT};
 use crate::engine::{Event, RemoteError, Sent, Settings, Terminus, Transfer};
 use crate::ids::{DeliveryId, LinkHandle, LinkId, SessionNumber, WireDelivery};
@@ -34,13 +35,14 @@ pub struct Peer {
     pub part: Part,
     /// Of its part.
     pub index: usize,
-    pub outgoing: Outgoing,
-    incoming: Option<LinkHandle>,
+    links: Links,
     session: SessionNumber,
-    /// Deliveries that the incoming link may still bring.
-    credit_left: u32,
-    /// A delivery whose last frame hasn't come.
-    arriving: Option<Arriving>,
+    /// No room in the session or the output.
+    blocked: bool,
+    /// Messages without an outcome, or a reply.
+    outstanding: u32,
+    /// The peer has granted credit at least once.
+    pub had_credit: bool,
     /// Where replies are to go.
     reply_to: Option<String>,
     /// Replies that wait for credit.
@@ -58,28 +60,10 @@ pub struct Peer {
     pub measured: u64,
 }
 
-/// The link that it sends on.
-#[derive(Default)]
-pub struct Outgoing {
-    link: Option<LinkHandle>,
-    credit: u32,
-    /// No room in the session or the output.
-    blocked: bool,
-    /// A delivery is on its way in pieces.
-    partly: bool,
-    /// Without an outcome, or a reply.
-    outstanding: u32,
-}
-
-struct Arriving {
-    wire: WireDelivery,
-    settled: bool,
-    payload: Payload,
-}
-
 /// What happened on a connection that its worker wants to know.
 pub struct Context<'a> {
     pub plan: &'a Plan,
+    pub shape: &'a Shape,
     pub tally: &'a mut Tally,
     pub now: Time,
     /// The time in which messages count.
@@ -103,11 +87,11 @@ impl Peer {
             client: Client::new(settings, dial.login.clone(), now),
             part,
             index,
-            outgoing: Outgoing::default(),
-            incoming: None,
+            links: Links::default(),
             session: SessionNumber(0),
-            credit_left: 0,
-            arriving: None,
+            blocked: false,
+            outstanding: 0,
+            had_credit: false,
             reply_to: None,
             replies: VecDeque::new(),
             links_missing: 1,
@@ -135,7 +119,7 @@ impl Peer {
 
     fn handle(&mut self, event: Event, context: &mut Context<'_>) -> Result<(), String> {
         match event {
-            Event::Opened(_) => self.attach(context.plan)?,
+            Event::Opened(_) => self.attach(context.plan, context.shape)?,
             Event::LinkAnswered { token, attach, .. } => self.answered(token, &attach.terminus, context.plan)?,
             Event::LinkEnded { error, .. } => return Err(self.ended("the peer ended a link", error)),
             Event::Closed { error } => {
@@ -146,23 +130,28 @@ impl Peer {
             Event::Credit { link, delivery_count, limit, drain } => {
                 // A peer that took credit back is behind what is on its way.
                 let ahead = limit.wrapping_sub(delivery_count);
-                self.outgoing.credit = if ahead as i32 > 0 { ahead } else { 0 };
+                let credit = if ahead as i32 > 0 && !drain { ahead } else { 0 };
+                self.links.get(link).credit = credit;
+                self.links.enqueue(link);
+                self.had_credit |= credit > 0;
                 if drain {
                     self.client.engine.drained(link);
-                    self.outgoing.credit = 0;
                 }
             }
             Event::Transfer(transfer) => self.transfer(transfer, context),
-            Event::TransferMore { wire, payload, more, settled, .. } => {
-                self.more(wire, payload, more, settled, context)
+            Event::TransferMore { link, wire, payload, more, settled, .. } => {
+                self.more(link, Arriving { wire, settled, payload }, more, context)
             }
-            Event::TransferAborted { .. } => {
-                self.arriving = None;
-                self.give_credit(context.plan.credit);
+            Event::TransferAborted { link, .. } => {
+                self.links.get(link).arriving = None;
+                self.give_credit(link, context.plan.credit);
             }
             Event::ReceiverDisposition { wire, state, settled, .. } => self.outcome(wire, state, settled, context),
-            Event::SessionWritable { .. } => self.outgoing.blocked = false,
-            Event::PayloadSent { complete, .. } => self.outgoing.partly &= !complete,
+            Event::SessionWritable { .. } => self.blocked = false,
+            Event::PayloadSent { link, complete: true, .. } => {
+                self.links.get(link).is_busy = false;
+                self.links.enqueue(link);
+            }
             _ => {}
         }
         Ok(())
@@ -178,25 +167,29 @@ impl Peer {
 
     // ── links ──
 
-    fn attach(&mut self, plan: &Plan) -> Result<(), String> {
+    fn attach(&mut self, plan: &Plan, shape: &Shape) -> Result<(), String> {
         let full = || "the peer takes no session, or no link".to_owned();
         self.session = self.client.engine.begin_session().ok_or_else(full)?;
-        let address = plan.address_of(self.index);
-        let is_sender = self.part == Part::Sender;
-        self.links_missing = 1 + usize::from(plan.requests);
-        if is_sender || plan.requests {
-            // A responder's is anonymous: each reply says where to.
-            let address = is_sender.then_some(&address[..]);
-            let name = format!("load-out-{}-{}", std::process::id(), self.index);
-            self.outgoing.link = Some(self.client.sender(self.session, OUTGOING, &name, address).ok_or_else(full)?);
+        // Links by the number of their address. One without is anonymous, or receives from a dynamic address.
+        let named = (0..shape.links).map(|link| Some(self.index * shape.links + link)).collect();
+        let for_replies = vec![None; usize::from(plan.requests)];
+        let (outgoing, incoming): (Vec<_>, Vec<_>) = match self.part {
+            Part::Sender if shape.anonymous => (vec![None], for_replies),
+            Part::Sender => (named, for_replies),
+            Part::Receiver => (for_replies, named),
+        };
+        self.links_missing = outgoing.len() + incoming.len();
+        for number in outgoing {
+            let name = format!("load-out-{}-{}", std::process::id(), number.unwrap_or(self.index));
+            let address = number.map(|number| plan.address_of(number));
+            let link = self.client.sender(self.session, OUTGOING, &name, address.as_deref()).ok_or_else(full)?;
+            self.links.get(link).address = number;
         }
-        if !is_sender || plan.requests {
-            let address = (!is_sender).then_some(&address[..]);
-            let name = format!("load-in-{}-{}", std::process::id(), self.index);
-            let link = self.client.receiver(self.session, INCOMING, &name, address).ok_or_else(full)?;
-            self.incoming = Some(link);
-            self.client.engine.grant(link, plan.credit, false);
-            self.credit_left = plan.credit;
+        for number in incoming {
+            let name = format!("load-in-{}-{}", std::process::id(), number.unwrap_or(self.index));
+            let address = number.map(|number| plan.address_of(number));
+            let link = self.client.receiver(self.session, INCOMING, &name, address.as_deref()).ok_or_else(full)?;
+            self.give_credit(link, plan.credit);
         }
         Ok(())
     }
@@ -218,33 +211,37 @@ impl Peer {
 
     #[inline]
     fn transfer(&mut self, transfer: Transfer, context: &mut Context<'_>) {
-        self.credit_left = self.credit_left.saturating_sub(1);
+        let link = self.links.get(transfer.link);
+        link.credit = link.credit.saturating_sub(1);
         let bytes = transfer.payload.len();
         self.client.engine.payload_released(self.session, bytes);
         let arrived = Arriving { wire: transfer.wire, settled: transfer.settled, payload: transfer.payload };
         if transfer.more {
-            self.arriving = Some(arrived);
+            link.arriving = Some(arrived);
         } else {
-            self.arrived(arrived, context);
+            self.arrived(transfer.link, arrived, context);
         }
     }
 
-    fn more(&mut self, wire: WireDelivery, payload: Payload, more: bool, settled: bool, context: &mut Context<'_>) {
+    fn more(&mut self, link: LinkHandle, frame: Arriving, more: bool, context: &mut Context<'_>) {
+        let Arriving { wire, settled, payload } = frame;
         self.client.engine.payload_released(self.session, payload.len());
-        let Some(mut arriving) = self.arriving.take_if(|arriving| arriving.wire == wire) else { return };
+        let Some(mut arriving) = self.links.get(link).arriving.take_if(|arriving| arriving.wire == wire) else {
+            return;
+        };
         arriving.settled |= settled;
         // Only a request is looked at whole; of others the first piece has the stamp.
         if context.plan.requests && arriving.payload.len() + payload.len() <= REQUEST_BYTES_MAX {
             arriving.payload.append(payload);
         }
         if more {
-            self.arriving = Some(arriving);
+            self.links.get(link).arriving = Some(arriving);
         } else {
-            self.arrived(arriving, context);
+            self.arrived(link, arriving, context);
         }
     }
 
-    fn arrived(&mut self, arrived: Arriving, context: &mut Context<'_>) {
+    fn arrived(&mut self, link: LinkHandle, arrived: Arriving, context: &mut Context<'_>) {
         if !arrived.settled {
             self.client.engine.dispose_incoming(arrived.wire, Some(State::ACCEPTED), true);
         }
@@ -254,27 +251,30 @@ impl Peer {
                 self.replies.extend(reply.map(|reply| Payload::copied(&reply)));
             }
             (is_reply, _) => {
-                self.outgoing.outstanding = self.outgoing.outstanding.saturating_sub(u32::from(is_reply));
-                context.tally.arrived(message::stamp(&arrived.payload), context.now, context.window);
+                self.outstanding = self.outstanding.saturating_sub(u32::from(is_reply));
+                // Stamps of another process count from another origin.
+                let stamp = message::stamp(&arrived.payload).filter(|_| context.plan.senders > 0);
+                context.tally.arrived(stamp, context.now, context.window);
             }
         }
-        self.give_credit(context.plan.credit);
+        self.give_credit(link, context.plan.credit);
     }
 
     /// Gives credit back, once a quarter of it is used.
     #[inline]
-    fn give_credit(&mut self, credit: u32) {
-        let Some(link) = self.incoming else { return };
-        if self.credit_left <= credit - credit.div_ceil(4) {
-            self.client.engine.grant(link, credit - self.credit_left, false);
-            self.credit_left = credit;
+    fn give_credit(&mut self, link: LinkHandle, credit: u32) {
+        let left = &mut self.links.get(link).credit;
+        if *left <= credit - credit.div_ceil(4) {
+            self.client.engine.grant(link, credit - *left, false);
+            *left = credit;
         }
     }
 
     fn send_replies(&mut self) {
-        while self.outgoing.can_send() {
+        while !self.blocked && !self.replies.is_empty() {
+            let Some(link) = self.links.next_sender() else { return };
             let Some(reply) = self.replies.pop_front() else { return };
-            self.send(reply, true);
+            self.send(link, reply, true);
         }
     }
 
@@ -291,7 +291,9 @@ impl Peer {
     ) -> u64 {
         let plan = context.plan;
         let before = self.sent;
-        while self.sent < self.due && self.measured < quota && self.outgoing.can_send() && self.may_have_more(plan) {
+        while self.sent < self.due && self.measured < quota && !self.blocked && self.may_have_more(plan) {
+            let Some(link) = self.links.next_sender() else { break };
+            maker.select(self.links.get(link).address.unwrap_or(self.index + self.sent as usize));
             let stamp = stamps(self.sent);
             let payload = match &self.reply_to {
                 Some(reply_to) => maker.request(stamp, reply_to, self.sent),
@@ -299,23 +301,26 @@ impl Peer {
             };
             self.sent += 1;
             self.measured += u64::from(stamp >= context.window.0);
-            self.outgoing.outstanding += u32::from(plan.requests || !plan.settled);
-            self.send(payload, plan.settled);
+            self.outstanding += u32::from(plan.requests || !plan.settled);
+            self.send(link, payload, plan.settled);
+            if plan.receivers == 0 && plan.settled && !plan.requests {
+                context.tally.count(context.now, context.window);
+            }
         }
         self.sent - before
     }
 
     fn may_have_more(&self, plan: &Plan) -> bool {
-        self.outgoing.outstanding < plan.outstanding
+        self.outstanding < plan.outstanding
     }
 
-    fn send(&mut self, payload: Payload, settled: bool) {
-        let Some(link) = self.outgoing.link else { return };
+    fn send(&mut self, link: LinkHandle, payload: Payload, settled: bool) {
         let delivery = DeliveryId { index: self.sent as u32, generation: 0 };
-        self.outgoing.credit -= 1;
+        self.links.get(link).credit -= 1;
+        self.links.enqueue(link);
         match self.client.engine.send(link, delivery, 0, settled, true, payload) {
-            Sent::Whole { room } => self.outgoing.blocked = !room,
-            Sent::Partly => self.outgoing.partly = true,
+            Sent::Whole { room } => self.blocked = !room,
+            Sent::Partly => self.links.get(link).is_busy = true,
         }
     }
 
@@ -329,15 +334,11 @@ impl Peer {
             self.client.engine.dispose_outgoing(wire, state, true);
         }
         if !context.plan.requests {
-            self.outgoing.outstanding = self.outgoing.outstanding.saturating_sub(1);
+            self.outstanding = self.outstanding.saturating_sub(1);
+        }
+        if context.plan.receivers == 0 && !context.plan.requests && kind == Some(StateKind::Accepted) {
+            context.tally.count(context.now, context.window);
         }
         context.tally.outcome(kind);
-    }
-}
-
-impl Outgoing {
-    #[inline]
-    fn can_send(&self) -> bool {
-        self.credit > 0 && !self.blocked && !self.partly
     }
 }

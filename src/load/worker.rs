@@ -41,7 +41,10 @@ pub struct Worker {
 
 impl Worker {
     pub fn new(number: usize, plan: Arc<Plan>, shared: Arc<Shared>, pool: Pool) -> Worker {
-        let maker = Maker::new(pool, plan.body_bytes);
+        let mut maker = Maker::new(pool, plan.body_bytes);
+        if shared.shape.anonymous || shared.shape.jms {
+            maker.set_addresses((0..plan.addresses).map(|number| plan.address_of(number)), shared.shape.jms);
+        }
         Worker {
             number,
             plan,
@@ -133,12 +136,16 @@ impl Worker {
         if engine.output_len() == 0 && engine.output_capacity() == 0 {
             engine.give_output(self.spares.pop().unwrap_or_default());
         }
-        let mut context = Context { plan: &plan, tally: &mut self.tally, now, window };
+        let had_credit = peer.had_credit;
+        let mut context = Context { plan: &plan, shape: &self.shared.shape, tally: &mut self.tally, now, window };
         if let Err(why) = peer.handle_events(&mut context) {
             if !self.is_stopping {
                 self.shared.fail(why);
             }
             return;
+        }
+        if peer.part == Part::Sender && peer.had_credit && !had_credit {
+            self.shared.senders_with_credit.fetch_add(1, Ordering::Relaxed);
         }
         if !peer.is_ready && peer.has_all_links() {
             peer.is_ready = true;
@@ -239,6 +246,7 @@ impl Application for Worker {
         let counts = &self.shared.counts[self.number];
         counts.sent.store(self.sent, Ordering::Relaxed);
         counts.received.store(self.tally.received, Ordering::Relaxed);
+        counts.refused.store(self.tally.outcomes.released + self.tally.outcomes.rejected, Ordering::Relaxed);
         counts.settled.store(self.tally.outcomes.all(), Ordering::Relaxed);
     }
 
@@ -268,7 +276,7 @@ impl Application for Worker {
             None if !self.is_started => Some(start),
             None => None,
         };
-        let stop = (stop.0 != u64::MAX).then_some(stop);
+        let stop = (stop.0 != u64::MAX && stop > self.now).then_some(stop);
         next.into_iter().chain(stop).min()
     }
 

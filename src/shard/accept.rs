@@ -2,10 +2,10 @@
 //!
 //! When descriptors or memory run out, accepting rests for a moment and the kernel's backlog holds who waits.
 
-use super::ring::{Operation, Ring};
+use super::driver::{Driver, PeerAddress, READY};
+use super::ring::Operation;
 use super::timers;
 use crate::shard::Listener;
-use io_uring::{opcode, types};
 use socket2::SockRef;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
@@ -23,7 +23,7 @@ pub struct Accepting {
     pub stopped: bool,
     pub timer: timers::Entry,
     /// Where the kernel writes the peer's address: boxed, so that it stays in place.
-    address: Box<(libc::sockaddr_storage, libc::socklen_t)>,
+    address: Box<PeerAddress>,
 }
 
 pub enum Accepted {
@@ -43,39 +43,37 @@ impl Accepting {
         Accepting { listener, index, in_flight: false, stopped: false, timer: None, address }
     }
 
-    pub fn arm(&mut self, ring: &mut Ring) {
+    pub fn arm(&mut self, driver: &mut Driver) {
         if self.in_flight || self.stopped {
             return;
         }
         self.address.1 = std::mem::size_of::<libc::sockaddr_storage>() as libc::socklen_t;
-        let (storage, length) = &mut *self.address;
-        let entry = opcode::Accept::new(
-            types::Fd(self.listener.socket.as_raw_fd()),
-            (storage as *mut libc::sockaddr_storage).cast(),
-            length,
-        )
-        .flags(libc::SOCK_CLOEXEC)
-        .build()
-        .user_data(Operation::Accept(self.index).user_data());
         // SAFETY: the boxed address and the socket stay until the accept completed.
-        unsafe { ring.push(entry) };
+        unsafe { driver.accept(self.listener.socket.as_raw_fd(), self.index, &mut self.address) };
         self.in_flight = true;
     }
 
-    pub fn stop(&mut self, ring: &mut Ring) {
+    pub fn stop(&mut self, driver: &mut Driver) {
         self.stopped = true;
         if self.in_flight {
-            let entry = opcode::AsyncCancel::new(Operation::Accept(self.index).user_data())
-                .build()
-                .user_data(Operation::Cancel.user_data());
-            // SAFETY: it points to nothing.
-            unsafe { ring.push(entry) };
+            driver.cancel(Operation::Accept(self.index));
+        }
+    }
+
+    /// Returns the descriptor of a waiting connection, or a negated `errno`.
+    fn accept_now(&mut self) -> i32 {
+        let (socket, (storage, length)) = (self.listener.socket.as_raw_fd(), &mut *self.address);
+        // SAFETY: `arm` set `length` to the size of `storage`.
+        match unsafe { libc::accept4(socket, std::ptr::from_mut(storage).cast(), length, libc::SOCK_CLOEXEC) } {
+            -1 => -std::io::Error::last_os_error().raw_os_error().unwrap_or(libc::EIO),
+            fd => fd,
         }
     }
 
     /// An accept completed with `result`.
     pub fn completed(&mut self, result: i32) -> Accepted {
         self.in_flight = false;
+        let result = if result == READY { self.accept_now() } else { result };
         if result >= 0 {
             // SAFETY: the kernel just made it for us.
             let fd = unsafe { OwnedFd::from_raw_fd(result) };

@@ -32,7 +32,7 @@ use std::sync::Arc;
 
 /// The buffer group of receives.
 pub const BUFFER_GROUP: u16 = 0;
-/// Chunks on offer at least, where the memory limit allows it: a 64th of that.
+/// Chunks on offer at least, where the memory limit allows it: a 64th of the shard's share.
 const OFFERED_MIN: u16 = 4;
 /// Entries of the ring: a power of two.
 const ENTRIES: u16 = 256;
@@ -60,6 +60,14 @@ pub struct ReceiveBuffers {
     calm_turns: u32,
     /// The chunk that isn't on offer, and how many bytes of it are filled.
     own: Option<(Chunk, usize)>,
+    /// Bounds what one event-loop iteration receives.
+    bytes_max: usize,
+    /// What [`Self::receive`] has read in this iteration.
+    bytes_received: usize,
+}
+
+fn pool(chunk_bytes: usize, memory: Arc<Memory>) -> Pool {
+    Pool::counted(chunk_bytes, BYTES_MAX / chunk_bytes, memory)
 }
 
 fn layout() -> Layout {
@@ -69,9 +77,8 @@ fn layout() -> Layout {
 impl ReceiveBuffers {
     /// Registers the group with the ring and offers the first chunks.
     pub fn new(ring: &Ring, memory: Arc<Memory>) -> Result<ReceiveBuffers, RingError> {
-        // SAFETY: the layout isn't of size zero.
-        let entries = unsafe { alloc_zeroed(layout()) }.cast::<BufRingEntry>();
-        let Some(entries) = NonNull::new(entries) else { handle_alloc_error(layout()) };
+        let mut buffers = ReceiveBuffers::unregistered(memory.clone());
+        let entries = buffers.entries;
         // SAFETY: the memory is aligned, of the right size, and freed only after `unregister` or the ring's end.
         let register = |flags| unsafe {
             ring.inner().submitter().register_buf_ring_with_flags(entries.as_ptr() as u64, ENTRIES, BUFFER_GROUP, flags)
@@ -79,27 +86,34 @@ impl ReceiveBuffers {
         // An older kernel doesn't know the flag.
         let incremental = register(INCREMENTAL).is_ok();
         if !incremental {
-            register(0).map_err(|error| match error.raw_os_error() {
-                Some(libc::EINVAL) => RingError::TooOld,
-                _ => RingError::Other("the receive buffers can't be registered", error),
-            })?;
+            register(0).map_err(|error| RingError::classify("the receive buffers can't be registered", error))?;
+            buffers.pool = pool(limits::CHUNK_BYTES, memory.clone());
         }
-        let chunk_bytes = if incremental { limits::RECEIVE_CHUNK_BYTES } else { limits::CHUNK_BYTES };
-        let least = (memory.limit() / 64 / chunk_bytes).clamp(1, OFFERED_MIN.into()) as u16;
-        let mut buffers = ReceiveBuffers {
-            pool: Pool::counted(chunk_bytes, BYTES_MAX / chunk_bytes, memory),
+        buffers.least = (memory.shard_share() / 64 / buffers.pool.chunk_bytes()).clamp(1, OFFERED_MIN.into()) as u16;
+        buffers.target = buffers.least;
+        buffers.refill();
+        Ok(buffers)
+    }
+
+    /// Returns buffers that provide nothing to the kernel and are filled by [`Self::receive`] alone.
+    pub fn unregistered(memory: Arc<Memory>) -> ReceiveBuffers {
+        // SAFETY: the layout isn't of size zero.
+        let entries = unsafe { alloc_zeroed(layout()) }.cast::<BufRingEntry>();
+        let Some(entries) = NonNull::new(entries) else { handle_alloc_error(layout()) };
+        ReceiveBuffers {
+            bytes_max: BYTES_MAX.min(memory.shard_share() / 16),
+            bytes_received: 0,
+            pool: pool(limits::RECEIVE_CHUNK_BYTES, memory),
             entries,
             tail: 0,
             offered: (0..ENTRIES).map(|_| None).collect(),
             filled: vec![0; ENTRIES as usize],
             free_ids: (0..ENTRIES).rev().collect(),
-            least,
-            target: least,
+            least: 0,
+            target: 0,
             calm_turns: 0,
             own: None,
-        };
-        buffers.refill();
-        Ok(buffers)
+        }
     }
 
     /// The bytes that a completion brought into the buffer that it named. `more`: the kernel goes on filling it. None:
@@ -118,8 +132,12 @@ impl ReceiveBuffers {
         Some(unsafe { chunk.range(start, count) })
     }
 
-    /// Receives at once what is there: nothing at the stream's end.
-    pub fn receive(&mut self, socket: BorrowedFd<'_>) -> io::Result<Range> {
+    /// Receives at once what is there: nothing at the stream's end. Also returns whether that emptied the socket.
+    /// Fails with `ENOBUFS` once this iteration has received its share.
+    pub fn receive(&mut self, socket: BorrowedFd<'_>) -> io::Result<(Range, bool)> {
+        if self.bytes_received > self.bytes_max {
+            return Err(io::Error::from_raw_os_error(libc::ENOBUFS));
+        }
         let (chunk, filled) = match self.own.take() {
             // Nobody keeps anything of it: the same bytes once more, which are in the cache.
             Some((chunk, _)) if chunk.is_unique() => (chunk, 0),
@@ -133,10 +151,11 @@ impl ReceiveBuffers {
         };
         let received = match usize::try_from(count) {
             // SAFETY: the kernel filled these bytes; what follows is written behind them as long as they are kept.
-            Ok(count) => Ok(unsafe { chunk.range(filled, count) }),
+            Ok(count) => Ok((unsafe { chunk.range(filled, count) }, filled + count < chunk.capacity())),
             Err(_) => Err(io::Error::last_os_error()),
         };
         self.own = Some((chunk, filled + count.max(0) as usize));
+        self.bytes_received += count.max(0) as usize;
         received
     }
 
@@ -148,7 +167,7 @@ impl ReceiveBuffers {
     /// A receive found nothing on offer: offer more from now on.
     pub fn exhausted(&mut self) {
         // On offer is in use: of a small memory limit only a part.
-        let most = BYTES_MAX.min(self.pool.memory().limit() / 16) / self.pool.chunk_bytes();
+        let most = self.bytes_max / self.pool.chunk_bytes();
         self.target = (self.target * 2).min(most.clamp(self.least.into(), ENTRIES.into()) as u16);
         self.calm_turns = 0;
     }
@@ -156,6 +175,7 @@ impl ReceiveBuffers {
     /// Offers chunks up to the target.
     #[inline]
     pub fn refill(&mut self) {
+        self.bytes_received = 0;
         self.calm_turns += 1;
         if self.calm_turns >= CALM_TURNS {
             self.target = (self.target / 2).max(self.least);
@@ -183,9 +203,9 @@ impl ReceiveBuffers {
     }
 
     /// Takes the group away from the kernel; afterwards the chunks are ours. No receive is in flight.
-    pub fn unregister(&mut self, ring: &Ring) {
+    pub fn unregister(&mut self, ring: Option<&mut Ring>) {
         self.own = None;
-        if ring.inner().submitter().unregister_buf_ring(BUFFER_GROUP).is_ok() {
+        if ring.is_some_and(|ring| ring.inner().submitter().unregister_buf_ring(BUFFER_GROUP).is_ok()) {
             self.offered.iter_mut().for_each(|chunk| *chunk = None);
         }
     }

@@ -126,7 +126,7 @@ pub struct Mailbox {
     reports: Arc<Reports>,
 }
 
-fn eventfd() -> io::Result<OwnedFd> {
+pub(super) fn eventfd() -> io::Result<OwnedFd> {
     // SAFETY: no pointers.
     let fd = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC) };
     if fd < 0 {
@@ -136,7 +136,7 @@ fn eventfd() -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
-fn ring_bell(bell: &OwnedFd) {
+pub(super) fn ring_bell(bell: &OwnedFd) {
     let one = 1u64.to_ne_bytes();
     // SAFETY: eight readable bytes. It can't fail but for a counter at its end, and then the bell is rung already.
     unsafe { libc::write(bell.as_raw_fd(), one.as_ptr().cast(), one.len()) };

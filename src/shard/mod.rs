@@ -1,6 +1,6 @@
 //! The pinned thread that serves connections.
 //!
-//! Owns: its io_uring, the receive chunks and the buffer ring over them, listening sockets' accepts, connected sockets
+//! Owns: its io_uring or epoll instance (`driver`), the receive chunks and the buffer ring over them, listening sockets' accepts, connected sockets
 //! from accept to close or until they move to another shard, timers, the turn, ringing other shards' doorbells.
 //! Doesn't: know AMQP or where a delivery goes (dispatch drives engines and the router), bind sockets, write logs or
 //! wait for anything but its ring (control does those).
@@ -17,7 +17,7 @@
 //! - A buffer belongs to the kernel until its completion was taken; a connection's slot and its socket live until its
 //!   last completion.
 //! - Work in a turn is bounded by what completed, and each connection is flushed at most once.
-//! - On the message path nothing is allocated, and `io_uring_enter` is the only system call, but for the CPU clock that `spin` reads now and then.
+//! - On the message path nothing is allocated, and on io_uring `io_uring_enter` is the only system call, but for the CPU clock that `spin` reads now and then.
 //!
 //! Files: `turn` first (the loop), then `stream` (a socket's life), `serve` (dispatch behind the sockets).
 
@@ -28,6 +28,7 @@ mod alarm;
 mod application;
 mod buffers;
 mod command;
+mod driver;
 mod ring;
 mod serve;
 mod spin;
@@ -40,6 +41,7 @@ mod tests;
 
 pub use application::Application;
 pub(crate) use command::{Command, Dialed, Endpoint, Setup};
+pub(crate) use driver::{Backend, Io};
 pub use mailbox::{Change, Mailbox, Order, Report, Reports, PAGES_MAX};
 pub use ring::RingError;
 pub use turn::{Place, Turn};
@@ -102,7 +104,7 @@ impl fmt::Display for ShardError {
         match self {
             ShardError::Ring(error) => error.fmt(f),
             ShardError::Thread(error) => write!(f, "a shard's thread can't be started: {error}"),
-            ShardError::Enter(error) => write!(f, "io_uring_enter failed: {error}"),
+            ShardError::Enter(error) => write!(f, "waiting for I/O failed: {error}"),
             ShardError::Undrained => write!(f, "operations in flight didn't end before the deadline"),
         }
     }
@@ -134,16 +136,16 @@ struct Meeting {
 /// listeners.
 pub fn spawn(settings: ShardSettings, listeners: Vec<Listener>) -> Result<Vec<ShardHandle>, ShardError> {
     let listeners = listeners.into_iter().map(|listener| (listener, Endpoint::default())).collect();
-    spawn_with(settings, Setup::default(), listeners)
+    spawn_with(Arc::new(settings), Arc::default(), Backend::IoUring, listeners)
 }
 
 /// As [`spawn`], with the crate's own start-up settings and each listener's endpoint.
 pub(crate) fn spawn_with(
-    settings: ShardSettings,
-    setup: Setup,
+    settings: Arc<ShardSettings>,
+    setup: Arc<Setup>,
+    backend: Backend,
     listeners: Vec<(Listener, Endpoint)>,
 ) -> Result<Vec<ShardHandle>, ShardError> {
-    let (settings, setup) = (Arc::new(settings), Arc::new(setup));
     let reports = Reports::new().map_err(ShardError::Thread)?;
     let shards = settings.cores.len() as u16;
     let (lanes, origin) = (Lanes::new(shards), Instant::now());
@@ -151,7 +153,7 @@ pub(crate) fn spawn_with(
     for shard in (0..shards).map(ShardId) {
         let mailbox = Mailbox::new(reports.clone()).map_err(ShardError::Thread)?;
         let place = turn::Place { shard, lanes: lanes.clone(), mailbox, origin };
-        starting.push(start(settings.clone(), setup.clone(), place).map_err(ShardError::Thread)?);
+        starting.push(start(settings.clone(), setup.clone(), backend, place).map_err(ShardError::Thread)?);
     }
     // Where one fails, dropping the others' ends of their channels ends them.
     let mut doorbells = Vec::new();
@@ -169,13 +171,18 @@ pub(crate) fn spawn_with(
     Ok(starting.into_iter().map(begin).collect())
 }
 
-fn start(settings: Arc<ShardSettings>, setup: Arc<Setup>, place: turn::Place<serve::Serve>) -> io::Result<Starting> {
+fn start(
+    settings: Arc<ShardSettings>,
+    setup: Arc<Setup>,
+    backend: Backend,
+    place: turn::Place<serve::Serve>,
+) -> io::Result<Starting> {
     let (shard, mailbox) = (place.shard, place.mailbox.clone());
     let (give_doorbell, doorbell) = mpsc::channel();
     let (meet, meeting) = mpsc::channel();
     let thread = std::thread::Builder::new()
         .name(format!("shard-{}", shard.0))
-        .spawn(move || run(&settings, &setup, place, give_doorbell, meeting))?;
+        .spawn(move || run(&settings, &setup, backend, place, give_doorbell, meeting))?;
     Ok(Starting { handle: ShardHandle { shard, mailbox, thread }, doorbell, meet })
 }
 
@@ -215,6 +222,7 @@ pub fn raise_descriptor_limit() -> io::Result<u64> {
 fn run(
     settings: &ShardSettings,
     setup: &Setup,
+    backend: Backend,
     place: turn::Place<serve::Serve>,
     give_doorbell: mpsc::Sender<OwnedFd>,
     meeting: mpsc::Receiver<Meeting>,
@@ -225,43 +233,30 @@ fn run(
     }
     let _guard = AbortOnPanic;
     let shards = settings.cores.len() as u16;
-    let memory = settings.router.memory.clone();
+    let io = Io::open(backend, settings.router.memory.clone()).map_err(ShardError::Ring)?;
+    let met = io.driver.doorbell().map(|doorbell| give_doorbell.send(doorbell).ok().and_then(|()| meeting.recv().ok()));
+    let Ok(Some(Meeting { doorbells, listeners })) = met else {
+        // This shard or another could not start. Leave nothing behind: control may retry with another backend.
+        io.close();
+        return met.map(drop).map_err(ShardError::Ring);
+    };
     let mut dispatch = Dispatch::new(settings.router.clone(), place.shard, shards, settings.trace, Time::ZERO);
     dispatch.set_moves(settings.moves);
     dispatch.serve_management(Time::ZERO);
     setup.initializers.iter().for_each(|initialize| initialize(&mut dispatch));
     let serve = serve::Serve::new(dispatch, place.shard, place.mailbox.clone());
-    let mut turn =
-        turn::Turn::new(serve, memory, place, settings.stop_deadline, settings.busy_poll).map_err(ShardError::Ring)?;
-    let result = match turn.doorbell() {
-        Ok(doorbell) => {
-            let _ = give_doorbell.send(doorbell);
-            meet_and_run(&mut turn, &meeting)
-        }
-        Err(error) => Err(ShardError::Ring(error)),
-    };
-    if !matches!(result, Ok(Ended::InOrder)) {
-        // The kernel may still use what is in there.
-        std::mem::forget(turn);
-    }
-    result.map(|_| ())
-}
-
-enum Ended {
-    InOrder,
-    /// Another shard couldn't start.
-    Alone,
-}
-
-fn meet_and_run(turn: &mut turn::Turn<serve::Serve>, meeting: &mpsc::Receiver<Meeting>) -> Result<Ended, ShardError> {
-    let Ok(Meeting { doorbells, listeners }) = meeting.recv() else { return Ok(Ended::Alone) };
+    let mut turn = turn::Turn::with_io(serve, io, place, settings.stop_deadline, settings.busy_poll);
     turn.meet(doorbells);
     for (listener, endpoint) in listeners {
         turn.application.command(Command::SetEndpoint(listener.clone(), endpoint), Time::ZERO);
         turn.add_listener(listener);
     }
-    turn.run()?;
-    Ok(Ended::InOrder)
+    let result = turn.run();
+    if result.is_err() {
+        // The kernel may still use what is in there.
+        std::mem::forget(turn);
+    }
+    result
 }
 
 /// A panic would unwind through memory that the kernel still writes to, and a router without its shard serves nobody.

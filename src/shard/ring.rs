@@ -34,6 +34,18 @@ pub enum RingError {
     Other(&'static str, io::Error),
 }
 
+impl RingError {
+    /// Interprets the error of an io_uring system call made during set-up.
+    pub(crate) fn classify(action: &'static str, error: io::Error) -> RingError {
+        match error.raw_os_error() {
+            Some(libc::ENOSYS) => RingError::Missing,
+            Some(libc::EPERM | libc::EACCES) => RingError::Forbidden,
+            Some(libc::EINVAL) => RingError::TooOld,
+            _ => RingError::Other(action, error),
+        }
+    }
+}
+
 impl fmt::Display for RingError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -164,12 +176,8 @@ impl Ring {
             .setup_clamp()
             .dontfork()
             .setup_cqsize(COMPLETIONS);
-        let ring = builder.build(SUBMISSIONS).map_err(|error| match error.raw_os_error() {
-            Some(libc::ENOSYS) => RingError::Missing,
-            Some(libc::EPERM | libc::EACCES) => RingError::Forbidden,
-            Some(libc::EINVAL) => RingError::TooOld,
-            _ => RingError::Other("io_uring can't be set up", error),
-        })?;
+        let ring =
+            builder.build(SUBMISSIONS).map_err(|error| RingError::classify("io_uring can't be set up", error))?;
         let features = ring.params();
         let has_waits = features.is_feature_ext_arg() && features.is_feature_fast_poll();
         let has_completions = features.is_feature_nodrop() && features.is_feature_skip_cqe_on_success();

@@ -14,17 +14,14 @@
 //! Why linger: closing a socket with unread bytes sends a reset, which may overtake our last frames at the peer.
 //! Why shut before cancel and close: `close` alone leaves an armed receive holding the socket, and sends no FIN.
 
-use super::ring::{Operation, Ring};
+use super::driver::{Driver, Output};
+use super::ring::Operation;
 use super::timers;
 use crate::engine::Transmit;
 use crate::ids::{ConnectionId, ShardId};
-use crate::shard::buffers::BUFFER_GROUP;
 use crate::time::Time;
-use io_uring::{opcode, squeue, types};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 
-/// Don't try to receive before the socket polls readable: the last receive took all there was.
-const RECVSEND_POLL_FIRST: u16 = 1;
 /// A receive that brought less was a small one.
 const SMALL_BYTES: usize = 64 * 1024;
 /// So many small ones in a row, and the next one stands.
@@ -176,9 +173,9 @@ impl Stream {
     }
 
     /// Begins to move: nothing new is put in flight, and what is comes back soon.
-    pub fn depart(&mut self, to: ShardId, ring: &mut Ring) {
+    pub fn depart(&mut self, to: ShardId, driver: &mut Driver) {
         self.moving = Some(to);
-        self.cancel_all(ring);
+        self.cancel_all(driver);
     }
 
     /// Leaves, with what lives behind it. Nothing is in flight.
@@ -277,21 +274,11 @@ impl Stream {
     }
 
     #[inline]
-    pub fn arm_receive(&mut self, ring: &mut Ring, may_stand: bool) {
+    pub fn arm_receive(&mut self, driver: &mut Driver, may_stand: bool) {
         if !self.wants_receive() {
             return;
         }
-        let fd = types::Fd(self.raw());
-        let stands = may_stand && self.small_receives >= SMALL_MIN;
-        let entry = if stands {
-            opcode::RecvMulti::new(fd, BUFFER_GROUP).build()
-        } else {
-            let ioprio = if self.emptied { RECVSEND_POLL_FIRST } else { 0 };
-            let receive = opcode::Recv::new(fd, std::ptr::null_mut(), 0).buf_group(BUFFER_GROUP).ioprio(ioprio);
-            receive.build().flags(squeue::Flags::BUFFER_SELECT)
-        };
-        // SAFETY: the buffer is the kernel's choice of those on offer; the descriptor stays open until the last completion.
-        unsafe { ring.push(entry.user_data(Operation::Receive(self.id).user_data())) };
+        let stands = driver.receive(self.raw(), self.id, self.emptied, may_stand && self.small_receives >= SMALL_MIN);
         self.receiving = if stands { Receiving::Standing } else { Receiving::Once };
     }
 
@@ -308,12 +295,12 @@ impl Stream {
     /// Ends a standing receive that doesn't suit what comes, or whose bytes aren't wanted now, or where the shard asks sockets itself.
     /// What it brings until its last completion counts.
     #[inline]
-    pub fn recall_receive(&mut self, is_input_wanted: bool, asks_sockets: bool, ring: &mut Ring) {
+    pub fn recall_receive(&mut self, is_input_wanted: bool, asks_sockets: bool, driver: &mut Driver) {
         if !is_input_wanted {
             self.end_asking();
         }
         if self.receiving == Receiving::Standing && (self.small_receives == 0 || !is_input_wanted || asks_sockets) {
-            self.cancel(Operation::Receive(self.id), ring);
+            driver.cancel(Operation::Receive(self.id));
             self.receiving = Receiving::Recalled;
             self.small_receives = 0;
         }
@@ -325,7 +312,7 @@ impl Stream {
     /// the rest is then sent in the usual way, which waits for room. So a send costs no completion as a rule, and no
     /// turn of its own.
     #[inline]
-    pub fn send(&mut self, transmit: Transmit, ring: &mut Ring, messages: &mut Vec<Box<Message>>) {
+    pub fn send(&mut self, transmit: Transmit, driver: &mut Driver, messages: &mut Vec<Box<Message>>) {
         debug_assert!(self.sending.is_none());
         let total = transmit.len();
         let message =
@@ -333,32 +320,20 @@ impl Stream {
         // One that doesn't fit into a message has to be told, since its rest is sent then.
         let quiet = transmit.ranges().len() < PIECES_MAX / 2;
         self.sending = Some(Sending { transmit, total, sent: 0, message, quiet });
-        self.push_send(ring);
+        self.push_send(driver);
     }
 
-    fn push_send(&mut self, ring: &mut Ring) {
-        let fd = types::Fd(self.fd.as_raw_fd());
+    fn push_send(&mut self, driver: &mut Driver) {
         let Some(sending) = &mut self.sending else { return };
-        // WAITALL: the kernel itself goes on after a short write, which saves a turn each time; of a quiet send it
-        // makes a short write a failure, which is told.
-        let mut flags = libc::MSG_NOSIGNAL | libc::MSG_WAITALL;
-        let mut entry_flags = squeue::Flags::empty();
-        if sending.quiet {
-            flags |= libc::MSG_DONTWAIT;
-            entry_flags = squeue::Flags::SKIP_SUCCESS;
-        }
-        let entry = match &mut sending.message {
-            None => {
-                let rest = &sending.transmit.bytes[sending.sent..];
-                opcode::Send::new(fd, rest.as_ptr(), rest.len() as u32).flags(flags).build()
-            }
+        let output = match &mut sending.message {
+            None => Output::Bytes(&sending.transmit.bytes[sending.sent..]),
             Some(message) => {
                 message.fill(&sending.transmit, sending.sent);
-                opcode::SendMsg::new(fd, &message.header).flags(flags as u32).build()
+                Output::Vectored(&message.header, sending.total - sending.sent)
             }
         };
         // SAFETY: the bytes, ranges and message stay untouched and in place in `sending` until the completion.
-        unsafe { ring.push(entry.flags(entry_flags).user_data(Operation::Send(self.id).user_data())) };
+        unsafe { driver.send(self.fd.as_raw_fd(), self.id, output, sending.quiet) };
     }
 
     /// The enter that submitted a quiet send is over, and nothing was said of it: all of it went.
@@ -371,7 +346,7 @@ impl Stream {
     }
 
     /// A send completed with `result`.
-    pub fn sent(&mut self, result: i32, ring: &mut Ring) -> SendOutcome {
+    pub fn sent(&mut self, result: i32, driver: &mut Driver) -> SendOutcome {
         let Some(sending) = &mut self.sending else { return SendOutcome::None };
         sending.quiet = false;
         if result >= 0 {
@@ -382,7 +357,7 @@ impl Stream {
         let mut failed = sending.sent < sending.total;
         if failed && again && self.phase == Phase::Open {
             if self.moving.is_none() {
-                self.push_send(ring);
+                self.push_send(driver);
                 return SendOutcome::Short;
             }
             self.unsent = sending.rest();
@@ -402,29 +377,23 @@ impl Stream {
     }
 
     /// Both sides end; what is in flight completes soon.
-    pub fn end(&mut self, ring: &mut Ring) {
+    pub fn end(&mut self, driver: &mut Driver) {
         if self.phase == Phase::Ending {
             return;
         }
         self.phase = Phase::Ending;
         // SAFETY: no pointers.
         unsafe { libc::shutdown(self.raw(), libc::SHUT_RDWR) };
-        self.cancel_all(ring);
+        self.cancel_all(driver);
     }
 
-    fn cancel_all(&mut self, ring: &mut Ring) {
+    fn cancel_all(&mut self, driver: &mut Driver) {
         self.end_asking();
         if self.is_receiving() {
-            self.cancel(Operation::Receive(self.id), ring);
+            driver.cancel(Operation::Receive(self.id));
         }
         if self.is_sending() {
-            self.cancel(Operation::Send(self.id), ring);
+            driver.cancel(Operation::Send(self.id));
         }
-    }
-
-    fn cancel(&self, operation: Operation, ring: &mut Ring) {
-        let entry = opcode::AsyncCancel::new(operation.user_data()).build().user_data(Operation::Cancel.user_data());
-        // SAFETY: it points to nothing.
-        unsafe { ring.push(entry) };
     }
 }

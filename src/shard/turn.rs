@@ -2,13 +2,15 @@
 
 mod asking;
 mod crossing;
+mod received;
 
 use super::accept::{self, Accepted, Accepting};
 use super::alarm::Alarm;
 use super::application::Application;
 use super::buffers::ReceiveBuffers;
+use super::driver::{Backend, Driver, Io, READY};
 use super::mailbox::{Inbound, Mailbox, Order, Report};
-use super::ring::{Completion, Operation, Ring, RingError, INDEX_MAX};
+use super::ring::{Completion, Operation, RingError, INDEX_MAX};
 use super::spin::{Look, Spent, Spin};
 use super::stream::{Message, Phase, SendOutcome, Stream, Travelling};
 use super::timers::{Timer, Timers};
@@ -17,11 +19,10 @@ use crate::arena::Arena;
 use crate::ids::{ConnectionId, ShardId};
 use crate::memory::Memory;
 use crate::mesh::{Lanes, Post};
-use crate::payload::Range;
 use crate::telemetry::Counters;
 use crate::time::{earliest, Time};
 use asking::Asking;
-use io_uring::{cqueue, opcode, types};
+use received::Received;
 use slab::Slab;
 use std::io;
 use std::net::SocketAddr;
@@ -50,17 +51,6 @@ enum Stop {
     Draining(Time),
 }
 
-/// What a receive brought.
-struct Received {
-    /// How many bytes; 0 at the stream's end, below an error.
-    result: i32,
-    bytes: Option<Range>,
-    /// The socket has none left, as far as is known.
-    emptied: bool,
-    /// There will be more without another one.
-    stands: bool,
-}
-
 /// What travels from shard to shard.
 pub enum Crossing<P, M> {
     Parcel(P),
@@ -85,7 +75,7 @@ pub struct Turn<A: Application> {
     post: Post<Crossing<A::Parcel, A::Moved>>,
     /// What the other shards are rung by, by their numbers.
     doorbells: Arc<[OwnedFd]>,
-    ring: Ring,
+    driver: Driver,
     buffers: ReceiveBuffers,
     streams: Arena<ConnectionId, Stream>,
     listeners: Slab<Accepting>,
@@ -129,15 +119,30 @@ impl<A: Application> Turn<A> {
         stop_deadline: Duration,
         busy_poll: Duration,
     ) -> Result<Turn<A>, RingError> {
+        let io = match Io::open(Backend::IoUring, memory.clone()) {
+            // These causes hold for every thread of the process, so all shards choose the same backend.
+            Err(RingError::Missing | RingError::Forbidden | RingError::TooOld) => Io::open(Backend::Epoll, memory),
+            result => result,
+        };
+        Ok(Turn::with_io(application, io?, place, stop_deadline, busy_poll))
+    }
+
+    /// As [`Self::new`], on a backend that the caller opened.
+    pub(crate) fn with_io(
+        application: A,
+        io: Io,
+        place: Place<A>,
+        stop_deadline: Duration,
+        busy_poll: Duration,
+    ) -> Turn<A> {
         let Place { shard, lanes, mailbox, origin } = place;
-        let ring = Ring::new()?;
-        let buffers = ReceiveBuffers::new(&ring, memory)?;
+        let Io { driver, buffers } = io;
         let mut turn = Turn {
             application,
             shard,
             post: Post::new(lanes, shard),
             doorbells: Arc::new([]),
-            ring,
+            driver,
             buffers,
             streams: Arena::new(),
             listeners: Slab::new(),
@@ -165,12 +170,12 @@ impl<A: Application> Turn<A> {
             counters: Counters::default(),
         };
         turn.arm_bell();
-        Ok(turn)
+        turn
     }
 
     /// What other shards ring this one by.
     pub fn doorbell(&self) -> Result<OwnedFd, RingError> {
-        self.ring.doorbell().map_err(|error| RingError::Other("a shard's doorbell can't be made", error))
+        self.driver.doorbell()
     }
 
     /// Once all shards have their rings, before `run`.
@@ -182,7 +187,7 @@ impl<A: Application> Turn<A> {
         self.application.listens(&listener);
         let entry = self.listeners.vacant_entry();
         let index = entry.key() as u32;
-        entry.insert(Accepting::new(listener, index)).arm(&mut self.ring);
+        entry.insert(Accepting::new(listener, index)).arm(&mut self.driver);
     }
 
     /// Turns until the orderly stop is over. After an error the kernel may still use what is in here: forget it, don't
@@ -195,9 +200,9 @@ impl<A: Application> Turn<A> {
         if self.post.has_peers() {
             // The last one to be done tells those that wait for it.
             self.ring_doorbells();
-            self.ring.submit_and_look().map_err(ShardError::Enter)?;
+            self.driver.submit_and_look().map_err(ShardError::Enter)?;
         }
-        self.buffers.unregister(&self.ring);
+        self.buffers.unregister(self.driver.ring());
         self.report(Report::Stopped { shard: self.shard });
         Ok(())
     }
@@ -212,7 +217,7 @@ impl<A: Application> Turn<A> {
         // The turn's own work took time as well; a turn is far shorter than a timer's precision matters.
         let timeout = end.map(|at| at.since(self.now));
         if self.quiet_urgent || timeout == Some(Duration::ZERO) {
-            self.ring.submit_and_look()?;
+            self.driver.submit_and_look()?;
             self.ask_sockets();
             return Ok(());
         }
@@ -224,20 +229,21 @@ impl<A: Application> Turn<A> {
                 // The turn and the look took time, in latency mode perhaps all that there was.
                 self.now = Time(self.origin.elapsed().as_nanos() as u64);
                 if at <= self.now {
-                    return self.ring.submit_and_look();
+                    return self.driver.submit_and_look();
                 }
-                (!self.alarm.set(at, self.now, &mut self.ring)).then(|| at.since(self.now))
+                let is_set = self.driver.ring().is_some_and(|ring| self.alarm.set(at, self.now, ring));
+                (!is_set).then(|| at.since(self.now))
             }
             None => None,
         };
         self.end_asking();
         if !self.post.has_peers() || matches!(self.stop, Stop::Draining(_)) {
-            return self.ring.submit_and_wait(timeout);
+            return self.driver.submit_and_wait(timeout);
         }
         if !self.post.arm() {
-            return self.ring.submit_and_look();
+            return self.driver.submit_and_look();
         }
-        let result = self.ring.submit_and_wait(timeout);
+        let result = self.driver.submit_and_wait(timeout);
         self.post.disarm();
         result
     }
@@ -247,8 +253,8 @@ impl<A: Application> Turn<A> {
     fn look_longer(&mut self, timeout: Option<Duration>) -> io::Result<bool> {
         if !self.busy_poll.is_zero() {
             // An enter for nothing would only make what comes meanwhile late.
-            if !self.ring.is_submitted() || self.ring.has_news() {
-                self.ring.submit_and_look()?;
+            if !self.driver.is_submitted() || self.driver.has_news() {
+                self.driver.submit_and_look()?;
             }
             return self.poll_busily(timeout.map_or(self.busy_poll, |timeout| timeout.min(self.busy_poll)));
         }
@@ -264,9 +270,9 @@ impl<A: Application> Turn<A> {
             Spent { cpu, time: self.origin.elapsed(), bytes }
         };
         let Some(look) = self.spin.look(spent) else { return Ok(false) };
-        self.ring.submit_and_look()?;
+        self.driver.submit_and_look()?;
         // Where something is there at once, no sleep would have followed.
-        let is_look = !(self.ring.has_completions() || self.post.has_peers() && self.post.has_something_to_do());
+        let is_look = !(self.driver.has_completions() || self.post.has_peers() && self.post.has_something_to_do());
         // What is there is taken with one more enter, which makes the batch larger.
         let mut found = self.poll_busily(look.time())?;
         if is_look {
@@ -289,11 +295,11 @@ impl<A: Application> Turn<A> {
                 return Ok(true);
             }
             let waited = begin.elapsed();
-            if self.ring.has_news() || waited - entered >= ENTER_WHILE_POLLING {
-                self.ring.submit_and_look()?;
+            if self.driver.has_news() || waited - entered >= ENTER_WHILE_POLLING {
+                self.driver.submit_and_look()?;
                 entered = waited;
                 // The kernel may raise its flag behind the work that it is about: then it stays up for nothing until more comes.
-                if self.ring.has_completions() {
+                if self.driver.has_completions() {
                     return Ok(true);
                 }
             }
@@ -312,9 +318,9 @@ impl<A: Application> Turn<A> {
         self.now = Time(self.origin.elapsed().as_nanos() as u64);
 
         let mut completions = std::mem::take(&mut self.completions);
-        self.ring.completions(&mut completions);
+        self.driver.completions(&mut completions);
         // Asked before what completed makes operations of its own, which have nothing to do with the enter that is over.
-        let are_quiet_over = self.ring.is_submitted();
+        let are_quiet_over = self.driver.is_submitted();
         for completion in completions.drain(..) {
             self.complete(completion);
         }
@@ -388,12 +394,13 @@ impl<A: Application> Turn<A> {
     }
 
     fn complete_receive(&mut self, id: ConnectionId, completion: Completion) {
-        let (count, more) = (completion.result.max(0) as usize, cqueue::buffer_more(completion.flags));
-        let bytes = cqueue::buffer_select(completion.flags).and_then(|buffer| self.buffers.take(buffer, count, more));
-        // Without a buffer nothing was taken out of the socket.
-        let emptied = !(cqueue::sock_nonempty(completion.flags) || completion.result == -libc::ENOBUFS);
-        let stands = cqueue::more(completion.flags);
-        self.received(id, Received { result: completion.result, bytes, emptied, stands });
+        let received = if completion.result == READY {
+            let Some(stream) = self.streams.get(id) else { return };
+            Received::read(&mut self.buffers, stream.socket())
+        } else {
+            Received::completed(&mut self.buffers, completion)
+        };
+        self.received(id, received);
     }
 
     fn received(&mut self, id: ConnectionId, received: Received) {
@@ -409,7 +416,7 @@ impl<A: Application> Turn<A> {
                 if let (Some(bytes), Phase::Open) = (bytes, phase) {
                     self.application.received(id, bytes, self.now);
                     if let Some(stream) = self.streams.get_mut(id) {
-                        stream.recall_receive(self.application.wants_input(id), asks_sockets, &mut self.ring);
+                        stream.recall_receive(self.application.wants_input(id), asks_sockets, &mut self.driver);
                     }
                 }
             }
@@ -459,7 +466,7 @@ impl<A: Application> Turn<A> {
         if result > 0 {
             self.counters.bytes_sent += result as u64;
         }
-        let outcome = stream.sent(result, &mut self.ring);
+        let outcome = stream.sent(result, &mut self.driver);
         self.end_send(id, outcome);
         self.list(id);
         self.reap(id);
@@ -529,7 +536,7 @@ impl<A: Application> Turn<A> {
         if accepting.stopped {
             self.listeners.remove(index as usize);
         } else {
-            accepting.arm(&mut self.ring);
+            accepting.arm(&mut self.driver);
         }
     }
 
@@ -597,7 +604,7 @@ impl<A: Application> Turn<A> {
     /// Adds what is counted elsewhere.
     pub fn count(&self, counters: &mut Counters) {
         let traffic = self.post.traffic;
-        counters.enters = self.ring.enters;
+        counters.enters = self.driver.enters();
         counters.parcels_in = traffic.parcels_in;
         counters.parcels_out = traffic.parcels_out;
         counters.lanes_full = traffic.lanes_full;
@@ -607,11 +614,8 @@ impl<A: Application> Turn<A> {
     }
 
     fn arm_bell(&mut self) {
-        let fd = types::Fd(self.mailbox.orders_bell().as_raw_fd());
-        let into: *mut u64 = &mut *self.bell;
-        let entry = opcode::Read::new(fd, into.cast(), 8).build().user_data(Operation::Wake.user_data());
         // SAFETY: the boxed counter stays in place; the mailbox, with its eventfd, is held by this turn.
-        unsafe { self.ring.push(entry) };
+        unsafe { self.driver.watch_mailbox(self.mailbox.orders_bell().as_raw_fd(), &mut self.bell) };
         self.bell_in_flight = true;
     }
 
@@ -657,7 +661,7 @@ impl<A: Application> Turn<A> {
                     self.quiet.push(id);
                     self.quiet_bytes += transmit.len();
                     self.quiet_urgent |= self.quiet_bytes > KEPT_ASLEEP_BYTES_MAX || !transmit.ranges().is_empty();
-                    stream.send(transmit, &mut self.ring, &mut self.messages);
+                    stream.send(transmit, &mut self.driver, &mut self.messages);
                     if more_follows {
                         self.quiet_urgent |= stream.flush_behind_send();
                     }
@@ -702,7 +706,7 @@ impl<A: Application> Turn<A> {
 
     fn end(&mut self, id: ConnectionId) {
         if let Some(stream) = self.streams.get_mut(id) {
-            stream.end(&mut self.ring);
+            stream.end(&mut self.driver);
         }
     }
 
@@ -723,7 +727,7 @@ impl<A: Application> Turn<A> {
         for id in self.hungry.drain(..) {
             let Some(stream) = self.streams.get_mut(id) else { continue };
             if stream.phase == Phase::Open && self.application.wants_input(id) {
-                stream.arm_receive(&mut self.ring, !asks_sockets);
+                stream.arm_receive(&mut self.driver, !asks_sockets);
             }
         }
         let mut receiving = std::mem::take(&mut self.receiving);
@@ -731,7 +735,7 @@ impl<A: Application> Turn<A> {
             if asks_sockets {
                 self.begin_asking(id);
             } else if let Some(stream) = self.streams.get_mut(id) {
-                stream.arm_receive(&mut self.ring, true);
+                stream.arm_receive(&mut self.driver, true);
             }
         }
         self.receiving = receiving;
@@ -755,7 +759,7 @@ impl<A: Application> Turn<A> {
                     if let Some(accepting) = self.listeners.get_mut(index as usize) {
                         if accepting.timer == Some(at) {
                             accepting.timer = None;
-                            accepting.arm(&mut self.ring);
+                            accepting.arm(&mut self.driver);
                         }
                     }
                 }
@@ -772,7 +776,7 @@ impl<A: Application> Turn<A> {
         stream.timer = None;
         if let Some(deadline) = stream.deadline {
             if deadline <= self.now {
-                stream.end(&mut self.ring);
+                stream.end(&mut self.driver);
                 self.reap(id);
                 return;
             }
@@ -799,7 +803,7 @@ impl<A: Application> Turn<A> {
 
     fn stop_listener(&mut self, index: usize) {
         let accepting = &mut self.listeners[index];
-        accepting.stop(&mut self.ring);
+        accepting.stop(&mut self.driver);
         if !accepting.in_flight {
             self.listeners.remove(index);
         }
@@ -851,9 +855,7 @@ impl<A: Application> Turn<A> {
             self.reap(id);
         }
         if self.bell_in_flight {
-            let cancel = opcode::AsyncCancel::new(Operation::Wake.user_data()).build();
-            // SAFETY: it points to nothing.
-            unsafe { self.ring.push(cancel.user_data(Operation::Cancel.user_data())) };
+            self.driver.cancel(Operation::Wake);
         }
     }
 

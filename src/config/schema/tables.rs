@@ -204,6 +204,19 @@ const ROUTER: &[Attribute] = &[
         "0",
         "How long an idle shard polls before it sleeps (latency mode)",
     ),
+    attribute(
+        "ioBackend",
+        Choice(&["auto", "io_uring", "epoll"]),
+        "auto",
+        "I/O backend; auto uses io_uring where it is available and epoll elsewhere",
+    ),
+    unset("cpuList", Text, "CPUs to run on, such as 0-3,8; by default all that the process may use"),
+    attribute(
+        "cpuPinning",
+        Choice(&["auto", "on", "off"]),
+        "auto",
+        "Whether each shard is pinned to a CPU; auto pins unless a CPU quota applies",
+    ),
 ];
 
 const SSL_PROFILE: &[Attribute] = &[

@@ -16,6 +16,7 @@ mod metrics;
 mod process;
 mod text;
 
+use super::host::IoStatus;
 use super::shards::{Collected, Shards};
 use crate::config::ListenerConfig;
 use crate::dispatch::{RouterRow, Table};
@@ -85,6 +86,7 @@ impl Site {
 pub struct Http {
     shards: Rc<Shards>,
     started: SystemTime,
+    io: IoStatus,
     /// Those that accept, by their listener's identity.
     open: RefCell<HashMap<String, Vec<JoinHandle<()>>>>,
     /// The oldest first.
@@ -97,10 +99,11 @@ pub struct Http {
 }
 
 impl Http {
-    pub fn new(shards: Rc<Shards>, started: SystemTime) -> Rc<Http> {
+    pub(super) fn new(shards: Rc<Shards>, started: SystemTime, io: IoStatus) -> Rc<Http> {
         Rc::new(Http {
             shards,
             started,
+            io,
             open: RefCell::default(),
             connections: RefCell::default(),
             next: Cell::new(0),
@@ -200,7 +203,7 @@ impl Http {
         // Behind the addresses, whose reading completes the times of all.
         let router = self.router().await?;
         let links_blocked = links.iter().filter(|row| row.routing.is_blocked()).count() as u64;
-        let process = Process::read(self.started);
+        let process = Process::read(self.started, self.io);
         let figures = Figures { router: &router, links_blocked, addresses: &addresses, process };
         let text = Bytes::from(metrics::text(&figures));
         *kept = Some((Instant::now(), text.clone()));

@@ -1,6 +1,7 @@
 //! What the kernel says of this process, by the names that dashboards know from other programs.
 
 use super::text::{Kind, Text};
+use crate::control::host::IoStatus;
 use crate::shard::cpu_time;
 use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -8,6 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 /// What is unknown isn't shown.
 #[derive(Default)]
 pub struct Process {
+    io: IoStatus,
     resident_bytes: Option<u64>,
     virtual_bytes: Option<u64>,
     cpu: Option<Duration>,
@@ -17,8 +19,9 @@ pub struct Process {
 }
 
 impl Process {
-    pub fn read(started: SystemTime) -> Process {
+    pub(super) fn read(started: SystemTime, io: IoStatus) -> Process {
         Process {
+            io,
             virtual_bytes: memory_bytes(0),
             resident_bytes: memory_bytes(1),
             cpu: cpu_time(libc::CLOCK_PROCESS_CPUTIME_ID),
@@ -29,6 +32,15 @@ impl Process {
     }
 
     pub fn write(&self, text: &mut Text) {
+        text.family("ringway_io_backend", Kind::Gauge, "1 for the I/O backend in use.");
+        text.sample("ringway_io_backend", &[("backend", self.io.backend.name())], 1);
+        text.family(
+            "ringway_io_fallback",
+            Kind::Gauge,
+            "1 if io_uring was unavailable and the router fell back to epoll.",
+        );
+        let cause = self.io.fallback.map(|cause| cause.label());
+        text.sample("ringway_io_fallback", &[("cause", cause.unwrap_or("none"))], u8::from(cause.is_some()));
         let numbers = [
             ("process_resident_memory_bytes", "Memory that is in RAM.", self.resident_bytes),
             ("process_virtual_memory_bytes", "Addresses that are mapped.", self.virtual_bytes),

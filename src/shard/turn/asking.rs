@@ -8,7 +8,6 @@
 
 use super::{Application, Received, Stop, Turn};
 use crate::ids::ConnectionId;
-use std::io;
 
 /// Connections of a shard that asks their sockets, at most.
 const ASKED_MAX: usize = 4;
@@ -52,16 +51,12 @@ impl<A: Application> Turn<A> {
                 asking.connections.swap_remove(asking.next);
                 return false;
             };
-            let bytes = match self.buffers.receive(stream.socket()) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
-                bytes => bytes,
-            };
-            let result = match &bytes {
-                Ok(bytes) => bytes.len() as i32,
-                Err(error) => -error.raw_os_error().unwrap_or(libc::EIO),
-            };
+            let received = Received::read(&mut self.buffers, stream.socket());
+            if received.result == -libc::EAGAIN {
+                continue;
+            }
             self.counters.receives_asked += 1;
-            asking.found = Some((id, Received { result, bytes: bytes.ok(), emptied: true, stands: result > 0 }));
+            asking.found = Some((id, Received { stands: received.result > 0, ..received }));
             return true;
         }
         false
@@ -80,7 +75,7 @@ impl<A: Application> Turn<A> {
         while let Some(id) = self.asking.connections.pop() {
             if let Some(stream) = self.streams.get_mut(id) {
                 if stream.end_asking() {
-                    stream.arm_receive(&mut self.ring, false);
+                    stream.arm_receive(&mut self.driver, false);
                 }
             }
         }

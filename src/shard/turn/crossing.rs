@@ -2,6 +2,7 @@
 
 use super::{Application, Crossing, Phase, ShardId, Stop, Stream, Travelling, Turn};
 use crate::ids::ConnectionId;
+use std::os::fd::AsRawFd;
 
 impl<A: Application> Turn<A> {
     pub(super) fn receive_crossings(&mut self) {
@@ -35,10 +36,10 @@ impl<A: Application> Turn<A> {
         if !self.post.has_peers() {
             return;
         }
-        let (ring, doorbells) = (&mut self.ring, &self.doorbells);
+        let (driver, doorbells) = (&mut self.driver, &self.doorbells);
         self.post.settle(|shard| {
             if let Some(doorbell) = doorbells.get(usize::from(shard.0)) {
-                ring.ring(doorbell, shard);
+                driver.wake(doorbell, shard);
             }
         });
     }
@@ -48,7 +49,7 @@ impl<A: Application> Turn<A> {
     pub(super) fn ring_again(&mut self, shard: ShardId, result: i32) {
         if matches!(-result, libc::EAGAIN | libc::ENOMEM | libc::EOVERFLOW | libc::EBUSY | libc::EINTR) {
             if let Some(doorbell) = self.doorbells.get(usize::from(shard.0)) {
-                self.ring.ring(doorbell, shard);
+                self.driver.wake(doorbell, shard);
             }
         }
     }
@@ -59,7 +60,7 @@ impl<A: Application> Turn<A> {
         while let Some((id, to)) = self.application.poll_move() {
             let Some(stream) = self.streams.get_mut(id) else { continue };
             if stream.phase == Phase::Open {
-                stream.depart(to, &mut self.ring);
+                stream.depart(to, &mut self.driver);
                 self.list(id);
             }
         }
@@ -69,6 +70,7 @@ impl<A: Application> Turn<A> {
     pub(super) fn leave(&mut self, id: ConnectionId, to: ShardId) {
         let Some(moved) = self.application.take(id, self.now) else { return self.stay(id) };
         let Some(stream) = self.streams.remove(id) else { return };
+        self.driver.release(stream.socket().as_raw_fd());
         self.counters.moves_out += 1;
         self.post.send(to, Crossing::Connection(Box::new(stream.travel(moved))));
     }
