@@ -29,6 +29,8 @@ pub mod client;
 
 pub mod routing;
 
+pub mod topology;
+
 pub mod dispatch;
 
 pub mod config;

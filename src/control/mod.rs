@@ -21,6 +21,7 @@ mod connectors;
 mod endpoints;
 mod host;
 mod http;
+mod interior;
 mod kept;
 mod listen;
 pub mod log;

@@ -3,6 +3,7 @@
 //! This file only delegates. Each service keeps its state and logic in a module of its own.
 
 use super::connectors::Connectors;
+use super::interior::Interior;
 use super::log::Log;
 use super::management::Management;
 use super::refusals::Refusals;
@@ -23,6 +24,7 @@ pub(super) struct Services {
     pub memory: Arc<Memory>,
     pub connectors: Connectors,
     pub refusals: Refusals,
+    pub interior: Option<Interior>,
 }
 
 impl Services {
@@ -40,6 +42,7 @@ impl Services {
             memory: memory.clone(),
             connectors: Connectors::default(),
             refusals: Refusals::default(),
+            interior: (mode == Mode::Interior).then(|| Interior::new(&config.router, router_id)),
         })
     }
 
@@ -52,6 +55,7 @@ impl Services {
 impl Management {
     /// Spawns the services' tasks, once the shards run.
     pub(super) fn start_services(self: &Rc<Self>) {
+        tokio::task::spawn_local(self.clone().run_topology());
         self.start_connectors();
     }
 

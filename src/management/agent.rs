@@ -75,7 +75,7 @@ impl Agent {
         agent
     }
 
-    fn add(&mut self, short: &str, name: Option<String>, attributes: BTreeMap<String, Datum>) {
+    pub(super) fn add(&mut self, short: &str, name: Option<String>, attributes: BTreeMap<String, Datum>) {
         if let Some(kind) = self.schema.find(short) {
             let entity = self.store.make(&self.schema, kind, name, attributes);
             self.store.keep(entity);
@@ -210,8 +210,7 @@ impl Agent {
                 out.list(&one.attributes, |out, attribute| out.text(attribute.name))
             }),
             "GET-ANNOTATIONS" => out.map::<&str, ()>([], |_, ()| {}),
-            // Those of other routers.
-            "GET-MGMT-NODES" => out.list::<()>([], |_, ()| {}),
+            "GET-MGMT-NODES" => out.list(self.management_nodes(), |out, address| out.text(&address)),
             "GET-SCHEMA" => out.json(&self.schema.dump()),
             "GET-JSON-SCHEMA" => out.text(&self.json_schema(request)?),
             "GET-LOG" => return Ok(Plan::Step(Step::Log(count(request, "limit")?))),

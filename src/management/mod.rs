@@ -21,6 +21,7 @@ mod columns;
 mod datum;
 mod edit;
 mod message;
+mod nodes;
 mod out;
 mod query;
 mod schema;

@@ -119,7 +119,7 @@ impl Store {
                 format!("{}:{}{name}", text("host"), text("port"))
             }
             "log" => text("module"),
-            "router" => text("id"),
+            "router" | "router.node" => text("id"),
             "vhost" => text("hostname"),
             "sslProfile" | "authServicePlugin" if name.is_some() => name.unwrap_or_default(),
             _ if kind.has_nulls() => return entity.number.to_string(),

@@ -21,6 +21,7 @@ pub mod model;
 pub mod pipe;
 pub mod plan;
 pub mod random;
+pub mod routing_protocol;
 pub mod scenario;
 mod shards;
 pub mod shrink;
