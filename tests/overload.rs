@@ -96,6 +96,34 @@ fn a_small_memory_limit_holds_while_nobody_reads() {
     overload(&Load { limit_mib: 16, small: 100, large: 100, bytes: 60 * MIB });
 }
 
+/// Tiny messages open wide windows. Then the receivers stop, and the senders fill those windows with full frames.
+#[test]
+fn the_memory_limit_holds_when_senders_switch_from_tiny_to_full_frames() {
+    const TINY: u64 = 1000;
+    for (limit_mib, senders, bytes, each) in [(32, 1, 1_000_000, 80), (32, 4, 16_300, 1000), (16, 40, 1_000_000, 2)] {
+        let mut router = Router::start_of("linkCapacity: 25000", &format!("memoryLimit: {limit_mib}m"), "");
+        let mut crowd = Crowd::new(&router);
+        let receiver = crowd.add(Role::Receiver { address: "queue".into(), credit: 25_000 });
+        for _ in 0..senders {
+            crowd.add(Role::Sender { address: "queue".into(), bytes: 12, messages: TINY });
+        }
+        assert!(crowd.run_until(Duration::from_secs(120), |crowd| crowd.accepted() == senders * TINY));
+        crowd.peers[receiver].reads = false;
+        crowd.peers.iter_mut().for_each(|peer| peer.continue_with(bytes, each));
+        crowd.run_for(Duration::from_millis(2500));
+        crowd.peers[receiver].reads = true;
+        let expected = senders * (TINY + each);
+        let is_done = crowd.run_until(Duration::from_secs(120), |crowd| crowd.accepted() == expected);
+        assert_eq!(crowd.ends(), [] as [String; 0], "nobody is disconnected");
+        assert!(is_done && crowd.received() == expected, "{} of {expected} arrived", crowd.received());
+        let (peak, released) = (router.memory_kib("VmHWM"), crowd.peers.iter().map(|peer| peer.returned).sum::<u64>());
+        router.stop();
+        let counted = held_kib(&router);
+        println!("{senders} senders: {counted} KiB counted, {peak} KiB resident, {released} released");
+        assert!(counted <= limit_mib * 1024 && peak <= (limit_mib + 48) * 1024);
+    }
+}
+
 /// A thousand senders and 1 GB. Minutes.
 #[test]
 #[ignore = "minutes: tests/long runs it"]

@@ -159,7 +159,7 @@ impl Engine {
                 return None;
             };
             let is_live = settle_on(&mut self.links, entry.link, 1, &mut session.outgoing_stale);
-            let was_full = session.outgoing_count() + 1 == self.settings.unsettled_max;
+            let was_full = session.outgoing_count() + 1 >= self.settings.unsettled_max;
             let wire = WireDelivery { session: SessionNumber(channel), delivery_id };
             let state = cursor.step(delivery_id);
             if delivery_id == cursor.last {

@@ -392,6 +392,7 @@ impl Engine {
         let was_arriving = state.partial.take().is_some();
         if let Some(Some(session)) = self.sessions.get_mut(usize::from(channel)) {
             session.arriving = session.arriving.saturating_sub(was_arriving.into());
+            session.streams -= u32::from(sending.as_ref().is_some_and(|sending| sending.is_stream));
             session.demand.replace_credit(&mut state.credit_counted, 0);
         }
         if let Some(event) = sending.as_ref().and_then(|sending| sending.last_word(link)) {

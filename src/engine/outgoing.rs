@@ -46,6 +46,8 @@ pub(super) struct Sending {
     unreported: usize,
     /// In the engine's list of links with something to report.
     report_due: bool,
+    /// Counted in `Session::streams`.
+    pub is_stream: bool,
     /// The state to settle it with after its last frame.
     pub settlement: Option<Option<State>>,
 }
@@ -119,10 +121,11 @@ pub(super) struct Bounds {
     unsettled_max: usize,
 }
 
-/// Whether one more delivery of a session may be unsettled.
+/// Whether one more delivery of a session may be unsettled. Streams alone never exhaust the limit, because their
+/// remainder may be waiting for the next delivery.
 #[inline]
 fn has_place(session: &Session, bounds: Bounds) -> bool {
-    session.outgoing_count() < bounds.unsettled_max
+    session.outgoing_count() < bounds.unsettled_max.max(session.streams as usize + 1)
 }
 
 /// Whether there is room for a delivery's first frame.
@@ -305,6 +308,7 @@ impl Engine {
             left,
             unreported: 0,
             report_due: false,
+            is_stream: false,
             settlement: None,
         };
         if self.is_too_large(link, &sending) {
@@ -622,6 +626,10 @@ fn write_frame(wire: &mut Wire<'_>, link: LinkHandle, channel: u16, sending: &mu
     sending.left -= count;
     sending.unreported += count;
     sending.finished = sending.left == 0 && (sending.complete || sending.aborted && !sending.refused);
+    let is_stream =
+        (sending.is_stream || first && !sending.complete && !sending.settled) && !sending.finished && !sending.aborted;
+    wire.session.streams += u32::from(is_stream);
+    wire.session.streams -= u32::from(std::mem::replace(&mut sending.is_stream, is_stream));
     if std::mem::take(&mut sending.aborted) && !sending.settled {
         // An aborted delivery is settled at both ends (section 2.7.5).
         state.unsettled -= u32::from(wire.session.outgoing.remove(delivery_id).is_some());

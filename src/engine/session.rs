@@ -103,6 +103,8 @@ pub(super) struct Session {
     pub next_delivery_id: u32,
     pub outgoing: Unsettled<Outgoing>,
     pub outgoing_stale: u32,
+    /// Unsettled deliveries that began before all their payload was here and whose last frame is not written yet.
+    pub streams: u32,
     pub outgoing_index: OutgoingIndex,
 
     pub handles: Table<Slot>,
@@ -165,6 +167,7 @@ impl Session {
             next_delivery_id: initial_serial,
             outgoing: Unsettled::new(memory.clone()),
             outgoing_stale: 0,
+            streams: 0,
             outgoing_index: OutgoingIndex::default(),
             handles: Table::new(),
             handles_used: 0,

@@ -258,9 +258,12 @@ fn world(random: &mut Random, mut shards: Random) -> WorldSettings {
         sabotage: sabotage::Switch::default(),
         trace: false,
     };
-    // Now and then so few that deliveries wait for each other's places. (A session has fewer links: one place for each stream.)
+    // Now and then so few that deliveries wait for each other's places.
     if shards.percent(20) {
-        world.engine.unsettled_max = shards.between(16, 64) as usize;
+        world.engine.unsettled_max = match shards.between(16, 64) as usize {
+            few @ ..40 => 1 + few % 12,
+            more => more,
+        };
     }
     world
 }

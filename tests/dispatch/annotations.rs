@@ -121,7 +121,7 @@ impl Route {
             let tag = self.sent.to_be_bytes();
             let transfer = Transfer { more: number + 1 < pieces.len(), ..first(0, self.sent, &tag) };
             self.mesh.client(self.producer).transfer(0, transfer, part);
-            if pieces.len() < 200 || number % 64 == 0 {
+            if pieces.len() < 200 || number % 64 == 0 || number * piece > 3_000_000 {
                 self.mesh.pump();
             }
         }

@@ -299,6 +299,7 @@ fn opening_a_window_again_and_again_leaves_others_their_turn() {
     const LINKS: u32 = 800;
     const EACH: u32 = 200;
     let mut world = World::new();
+    world.settings = Arc::new(Settings { max_session_frames: Some(256), ..Settings::default() });
     let settings = RouterSettings { flow_control: FlowControl::Capacity, ..RouterSettings::default() };
     world.dispatch = Dispatch::new(settings, ShardId(0), 1, false, Time::ZERO);
     let (receiver, sender) = (world.connect(), world.connect());

@@ -133,11 +133,14 @@ fn add_receivers(pair: &mut Pair, count: u32) -> Vec<LinkHandle> {
     links
 }
 
-/// Each place is one's of which a part went out, and others wait for a place before them.
+/// Two streams and a whole delivery take all places, and others wait for one.
 #[test]
 fn streams_go_on_past_those_that_wait_for_a_place() {
-    let (mut pair, one) = Pair::with_receiver(at_most(2), 100);
+    let (mut pair, one) = Pair::with_receiver(at_most(3), 100);
     let others = add_receivers(&mut pair, 201);
+    send(&mut pair, one, true);
+    pair.pump();
+    pair.client.frames();
     let (two, waiting) = (others[0], &others[1..]);
     let streams = [one, two].map(|link| (link, send(&mut pair, link, false).0));
     for link in waiting {
@@ -178,17 +181,30 @@ fn window(frames: u32) -> Flow<'static> {
 /// Its abort needs no place, and leaves one to whoever waits.
 #[test]
 fn a_stream_that_is_given_up_leaves_its_place() {
-    let (mut pair, one) = Pair::with_receiver(at_most(1), 100);
+    let (mut pair, one) = Pair::with_receiver(at_most(2), 100);
     let two = add_receivers(&mut pair, 1)[0];
+    send(&mut pair, one, true);
     let (stream, _) = send(&mut pair, one, false);
     let (_, held) = send(&mut pair, two, true);
     assert_eq!(held, Sent::Partly);
     pair.pump();
-    assert_eq!(handles_sent(&mut pair), [0]);
+    assert_eq!(handles_sent(&mut pair), [0, 0]);
     pair.engine.send_abort(one, stream);
     pair.pump();
     assert_eq!(handles_sent(&mut pair), [0, 1]);
-    assert_eq!(pair.engine.unsettled_count(), (0, 1));
+    assert_eq!(pair.engine.unsettled_count(), (0, 2));
+}
+
+/// Two copies of one multicast stream advance together, so neither may wait for the other's place.
+#[test]
+fn streams_alone_do_not_exhaust_the_places() {
+    let (mut pair, one) = Pair::with_receiver(at_most(1), 100);
+    let others = add_receivers(&mut pair, 3);
+    for (link, complete) in [(one, false), (others[0], false), (others[1], true), (others[2], true)] {
+        send(&mut pair, link, complete);
+    }
+    pair.pump();
+    assert_eq!(handles_sent(&mut pair), [0, 1, 2]);
 }
 
 /// One that waited for a place is given up, and there is one: what follows it on the link has its turn, and goes on.

@@ -360,7 +360,7 @@ impl Simulation {
     fn link_join(&mut self, actor: usize, link: usize) {
         let own = &self.actors[actor].links[link];
         let session = self.actors[actor].sessions[own.plan.session];
-        let prompt = self.actors[actor].plan.is_prompt();
+        let prompt = self.actors[actor].plan.is_prompt() && self.world.settings.engine.unsettled_max >= 16;
         let over = {
             let session = self.client(actor).session(session);
             session.end_sent || session.end_received
