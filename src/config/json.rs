@@ -14,7 +14,14 @@ pub(super) fn parse(text: &str, report: &mut Report) -> Vec<Section> {
     let entries: Vec<&RawValue> = match serde_json::from_str(text) {
         Ok(entries) => entries,
         Err(error) => {
-            report.error(error.line(), describe(&error, "a list of [\"section\", {attributes}]"));
+            let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default();
+            let advice = match line.as_bytes().get(error.column().saturating_sub(1)) {
+                Some(b'/' | b'#') => "; a comment is a whole line that starts with '#'",
+                Some(b'`') => "; remove the Markdown fence",
+                Some(b'\'') => "; use double quotes",
+                _ => "",
+            };
+            report.error(error.line(), describe(&error, "a list of [\"section\", {attributes}]") + advice);
             return Vec::new();
         }
     };

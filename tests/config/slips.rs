@@ -82,3 +82,13 @@ fn errors_escape_the_text_they_quote() {
     let error = load("\u{1b}[2J\u{202e}", "f.conf").unwrap_err().to_string();
     assert!(error.ends_with(r"found '\u001b[2J\u202e'"), "{error}");
 }
+
+#[test]
+fn json_syntax_errors_name_the_cause() {
+    for (text, cause) in
+        [("// a\n[]", "comment"), ("[] # a", "comment"), ("```json\n[]", "Markdown"), ("['a']", "quotes")]
+    {
+        let error = load(text, "f.json").unwrap_err().to_string();
+        assert!(error.starts_with("f.json:1: ") && error.contains(cause), "{error}");
+    }
+}

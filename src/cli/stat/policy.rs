@@ -133,7 +133,8 @@ pub fn vhost_groups(rows: Rows, schema: &Value) -> Option<Vec<Table>> {
             row.extend(numbers().map(|attribute| shown(attribute, "(nil)", plain)));
             row.extend(GROUP_RIGHTS.iter().map(|attribute| shown(attribute, "False", text)));
             tables[0].rows.push(row);
-            let mut table = Table::new(format!("\nVhost '{hostname}' UserGroup '{name}'"), &["attr", "value"]);
+            let title = crate::text::escape(&format!("Vhost '{hostname}' UserGroup '{name}'"));
+            let mut table = Table::new(format!("\n{title}"), &["attr", "value"]);
             table.rows.push(vec!["vhost".to_owned(), hostname.clone()]);
             table.rows.push(vec!["group".to_owned(), name.clone()]);
             let texts =

@@ -1,7 +1,7 @@
 //! Tables as text: columns as wide as their widest cell, or CSV; and numbers, times and sizes as they are shown in them.
 
 use super::super::agent::Entity;
-use crate::text::{csv_field, escape};
+use crate::text::{csv_field, escape, free_line};
 use serde_json::Value;
 
 /// Spaces between two columns.
@@ -32,10 +32,14 @@ impl Table {
     /// Just the title, where there are no rows.
     pub fn render(&self, csv: bool) -> String {
         match csv {
-            _ if self.rows.is_empty() => format!("{}\n", self.title),
+            _ if self.rows.is_empty() => self.title_lines(csv),
             true => self.as_csv(),
             false => self.as_text(),
         }
+    }
+
+    fn title_lines(&self, csv: bool) -> String {
+        self.title.split('\n').map(|line| free_line(line, csv) + "\n").collect()
     }
 
     fn as_text(&self) -> String {
@@ -44,7 +48,7 @@ impl Table {
             cells.chain([self.headings[column].len()]).max().unwrap_or_default()
         };
         let widths: Vec<usize> = (0..self.headings.len()).map(|column| width_of(column) + SPACING).collect();
-        let mut text = format!("{}\n", self.title);
+        let mut text = self.title_lines(false);
         line(&mut text, &widths, |column| self.headings[column]);
         text.push_str(INDENT);
         text.extend(std::iter::repeat_n('=', widths.iter().sum()));
@@ -56,7 +60,7 @@ impl Table {
     }
 
     fn as_csv(&self) -> String {
-        let mut text = format!("{}\n", self.title);
+        let mut text = self.title_lines(true);
         let headings: Vec<String> = self.headings.iter().map(|heading| csv_field(heading)).collect();
         text.push_str(&headings.join(","));
         text.push('\n');
@@ -203,6 +207,7 @@ mod tests {
 
     #[test]
     fn csv_is_quoted() {
+        assert_eq!(Table::new("\na,=b", &[]).render(true), "\n\"a,=b\"\n");
         assert_eq!(table().render(true), "Things\n\"name\",\"n\"\n\"büro\",\"10\"\n\"a \"\"b\"\"\",\n\"c\",\n");
     }
 
