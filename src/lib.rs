@@ -46,6 +46,7 @@ pub mod cli;
 pub mod control;
 pub mod load;
 pub mod shard;
+pub(crate) mod transport;
 
 #[cfg(feature = "sim")]
 pub mod sim;

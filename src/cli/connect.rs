@@ -1,6 +1,7 @@
 //! How the tools reach a router: options that they share, and a connection that blocks.
 
 use super::failure::Failure;
+use super::stream::Stream;
 use crate::client::url::Url;
 use crate::client::{Client, PRODUCT};
 use crate::engine::{Event, Settings};
@@ -8,7 +9,7 @@ use crate::payload::Range;
 use crate::security::Login;
 use crate::time::Time;
 use clap::Args;
-use std::io::{ErrorKind, Read, Write};
+use std::io::ErrorKind;
 use std::net::{TcpStream, ToSocketAddrs};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -20,7 +21,7 @@ const READ_BYTES: usize = 64 * 1024;
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Connection options")]
 pub struct ConnectOptions {
-    /// The router to connect to: [amqp://][user:password@]host[:port][/address]
+    /// The router to connect to: [amqp[s]://][user:password@]host[:port][/address]
     #[arg(short = 'b', long = "bus", value_name = "URL", default_value = "0.0.0.0")]
     pub bus: Url,
     /// Seconds to wait for a connection, and for each answer
@@ -38,7 +39,7 @@ pub struct ConnectOptions {
     /// A file that holds the password for SASL PLAIN
     #[arg(long, value_name = "SASL-PASSWORD-FILE")]
     pub sasl_password_file: Option<PathBuf>,
-    /// The client's certificate (TLS isn't available yet, nor are the other --ssl options)
+    /// The client's certificate, in PEM. Any --ssl option turns TLS on
     #[arg(long, value_name = "CERT")]
     pub ssl_certificate: Option<PathBuf>,
     /// The certificate's private key
@@ -64,25 +65,8 @@ impl ConnectOptions {
             .map_err(|_| Failure::new(format!("--timeout: {} is no number of seconds", self.timeout)))
     }
 
-    fn refuse_tls(&self) -> Result<(), Failure> {
-        let options = [
-            ("--ssl-certificate", self.ssl_certificate.is_some()),
-            ("--ssl-key", self.ssl_key.is_some()),
-            ("--ssl-trustfile", self.ssl_trustfile.is_some()),
-            ("--ssl-password", self.ssl_password.is_some()),
-            ("--ssl-password-file", self.ssl_password_file.is_some()),
-            ("--ssl-disable-peer-name-verify", self.ssl_disable_peer_name_verify),
-            ("amqps:", self.bus.is_tls),
-        ];
-        match options.iter().find(|(_, given)| *given) {
-            Some((option, _)) => Err(Failure::new(format!("{option}: TLS isn't available yet; connect without it"))),
-            None => Ok(()),
-        }
-    }
-
     /// A connected socket, nothing said on it yet.
     pub fn connect(&self) -> Result<TcpStream, Failure> {
-        self.refuse_tls()?;
         let (timeout, place) = (self.timeout()?, &self.bus);
         let fail = |error: std::io::Error| Failure::new(format!("{place}: {error}"));
         let addresses = (place.host.as_str(), place.port).to_socket_addrs().map_err(fail)?;
@@ -122,7 +106,7 @@ pub struct Connection {
     pub client: Client,
     /// How it was logged in: None: without a SASL layer.
     pub login: Option<Login>,
-    stream: TcpStream,
+    stream: Stream,
     origin: Instant,
     timeout: Duration,
     buffer: Box<[u8]>,
@@ -150,14 +134,10 @@ impl Connection {
     }
 
     fn dial(options: &ConnectOptions, login: Option<Login>) -> Result<Connection, Failure> {
-        let stream = options.connect()?;
-        let fail = |error: std::io::Error| Failure::new(format!("{}: {error}", options.bus));
-        Connection::over(stream, &options.bus.host, login, options.timeout()?).map_err(fail)
+        Ok(Connection::over(Stream::open(options)?, &options.bus.host, login, options.timeout()?))
     }
 
-    fn over(stream: TcpStream, host: &str, login: Option<Login>, timeout: Duration) -> std::io::Result<Connection> {
-        stream.set_nodelay(true)?;
-        stream.set_write_timeout(Some(timeout.max(Duration::from_millis(1))))?;
+    fn over(stream: Stream, host: &str, login: Option<Login>, timeout: Duration) -> Connection {
         let settings = Settings {
             container_id: format!("{PRODUCT}-{}-{:x}", std::process::id(), start_nanoseconds()),
             hostname: Some(host.to_owned()),
@@ -169,7 +149,7 @@ impl Connection {
         };
         let client = Client::new(settings, login.clone(), Time::ZERO);
         let buffer = vec![0; READ_BYTES].into_boxed_slice();
-        Ok(Connection { client, login, stream, origin: Instant::now(), timeout, buffer })
+        Connection { client, login, stream, origin: Instant::now(), timeout, buffer }
     }
 
     /// How long one answer may take from now on.
@@ -238,7 +218,7 @@ impl Connection {
         }
         let due = self.client.engine.poll_timeout();
         let wait = due.map_or(left, |due| left.min(due.since(now)));
-        self.stream.set_read_timeout(Some(wait.max(Duration::from_millis(1))))?;
+        self.stream.socket.set_read_timeout(Some(wait.max(Duration::from_millis(1))))?;
         let read = self.stream.read(&mut self.buffer);
         let now = self.now();
         match read {

@@ -162,11 +162,14 @@ impl LoadArguments {
     }
 
     fn shape(&self) -> Result<Shape, Failure> {
+        let bus = self.receiver_bus.as_ref().unwrap_or(&self.connect.bus).clone();
         Ok(Shape {
             links: self.links as usize,
             anonymous: self.anonymous,
             jms: self.jms,
             receiver_dial: self.receiver_bus.as_ref().map(|bus| self.dial(bus)).transpose()?,
+            sender_tls: self.connect.tls()?,
+            receiver_tls: ConnectOptions { bus, ..self.connect.clone() }.tls()?,
             backend: Backend::from_name(&self.io),
         })
     }

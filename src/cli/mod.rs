@@ -18,6 +18,7 @@ mod paths;
 mod pid_file;
 mod serve;
 mod stat;
+mod stream;
 mod tools;
 mod top;
 mod units;

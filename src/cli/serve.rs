@@ -48,6 +48,10 @@ pub fn check(file: &Path, unsupported: Unsupported) -> Result<(), String> {
     for warning in config.warnings.iter().chain(&config.unsupported).chain(&super::paths::warnings(&config, file)) {
         println!("{warning} (warning)");
     }
+    // Only a warning: a configuration is often checked on a machine that does not have the keys.
+    for (line, problem) in control::check_tls_files(&config) {
+        println!("{}:{line}: {problem} (warning)", file.display());
+    }
     println!("OK");
     Ok(())
 }

@@ -41,6 +41,7 @@ pub(super) fn check(sections: &[Checked], default_mode: &str, report: &mut Repor
             }
             _ => {}
         }
+        super::tls::check(section, report);
         references(section, sections, report);
     }
 }
@@ -152,6 +153,10 @@ fn references(section: &Checked, sections: &[Checked], report: &mut Report) {
         ("binding", "exchangeName", "exchange"),
     ] {
         let Some(name) = section.stated_text(attribute).filter(|_| section.entity.name == of) else { continue };
+        // A section created at run time has no line. The running router resolves its profile.
+        if section.line == 0 && entity == "sslProfile" {
+            continue;
+        }
         let known = || sections.iter().filter(|other| other.entity.name == entity).filter_map(|other| other.name());
         if !known().any(|known| known == name) {
             let suggestion = did_you_mean(closest(name, known()));

@@ -94,7 +94,7 @@ mod tests {
     fn what_is_wrong_is_said_in_one_line() {
         for (entity, attributes, error) in [
             ("listener", &[("prot", "1"), ("host", "a")][..], "unknown attribute 'prot'; did you mean 'port'?"),
-            ("listener", &[("requireSsl", "yes")], "requireSsl: yes: not served by this version (TLS)"),
+            ("listener", &[("requireSsl", "yes")], "requireSsl: needs an sslProfile"),
             (
                 "listener",
                 &[("port", "77777"), ("role", "edge")],

@@ -26,6 +26,7 @@ mod problem;
 pub mod schema;
 mod section;
 mod tidy;
+mod tls;
 mod types;
 mod value;
 
@@ -36,6 +37,7 @@ pub(crate) use failover::FailoverUrl;
 pub(crate) use problem::closest;
 pub use problem::{ConfigError, Problem, Unsupported};
 pub use section::Raw;
+pub(crate) use tls::tls_versions;
 pub use types::*;
 pub use value::Value;
 

@@ -100,14 +100,6 @@ impl Management {
             return Err(failure(Status::BadRequest, format!("there is a listener {identity} already")));
         }
         let sockets = bound.map_err(|error| bad(&error))?;
-        if listener.http {
-            let site = Rc::new(Site::new(listener));
-            for socket in sockets {
-                self.http.listen(Bound { socket, site: site.clone() }).map_err(|error| bad(&error))?;
-            }
-            self.listeners.borrow_mut().numbers.insert(identity.to_owned(), None);
-            return Ok(());
-        }
         let engine = {
             let listeners = self.listeners.borrow();
             Arc::new(endpoint.profile.engine_settings(settings::engine(
@@ -116,6 +108,14 @@ impl Management {
                 &listeners.memory,
             )))
         };
+        if listener.http {
+            let site = Rc::new(Site::new(listener, section, &endpoint, &engine));
+            for socket in sockets {
+                self.http.listen(Bound { socket, site: site.clone() }).map_err(|error| bad(&error))?;
+            }
+            self.listeners.borrow_mut().numbers.insert(identity.to_owned(), None);
+            return Ok(());
+        }
         let mut numbers = Vec::new();
         for socket in sockets {
             let number = self.listeners.borrow().next_number;

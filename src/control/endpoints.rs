@@ -23,7 +23,7 @@ impl Services {
             login: (section.entity == "connector").then(|| login(section)),
             open_properties: open_properties(section)?,
         };
-        Ok(Endpoint { profile: Arc::new(profile) })
+        Ok(Endpoint { profile: Arc::new(profile), tls: self.tls.of_endpoint(section)? })
     }
 }
 

@@ -56,6 +56,10 @@ pub struct Known {
 }
 
 impl Known {
+    pub(super) fn services(&self) -> &Services {
+        &self.services
+    }
+
     /// `figures`: those that stay as they are.
     pub(super) fn new(
         config: &Config,
@@ -106,6 +110,7 @@ impl Management {
         let plan = self.agent.borrow_mut().plan(request);
         let step = match plan {
             Plan::Step(step) => step,
+            Plan::Reload => return Response::reloaded(&self.clone().reload_services().await),
             Plan::Edit(edit) => Step::Answer(match self.apply_edit(&edit, connection).await {
                 Ok(()) => self.agent.borrow_mut().commit(edit),
                 Err(refusal) => refusal,

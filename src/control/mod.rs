@@ -33,11 +33,13 @@ mod report;
 mod services;
 mod settings;
 mod shards;
+mod tls;
 
 pub(crate) use host::{CpuList, HostOptions};
 pub use listen::BindError;
 pub use log::LogError;
 pub use settings::check;
+pub(crate) use tls::check_tls_files;
 
 use self::host::{systemd, EventReader, IoStatus, Runtime};
 use self::http::Http;
@@ -231,7 +233,7 @@ fn bind(config: &Config, services: &Services, log: &mut Log) -> Result<Sockets, 
         let endpoint = services.endpoint(&section).map_err(invalid)?;
         let engine = settings::engine(listener, &services.router_id, &services.memory);
         let engine = Arc::new(endpoint.profile.engine_settings(engine));
-        let site = Rc::new(http::Site::new(listener));
+        let site = Rc::new(http::Site::new(listener, &section, &endpoint, &engine));
         for socket in listen::bind(listener)? {
             let fault = |error| BindError { line: listener.line, place: listener.host.clone(), error };
             let place = socket.local_addr().map_err(fault)?;
@@ -281,7 +283,7 @@ async fn serve(
     let Some(reports) = mailboxes.first().map(|mailbox| mailbox.reports().clone()) else { return Ok(()) };
     let is_over = Rc::new(Cell::new(false));
     let asked = Shards::new(mailboxes.iter().cloned());
-    let pages = Http::new(asked.clone(), SystemTime::now(), io);
+    let pages = Http::new(asked.clone(), reporter.clone(), known.services().tls.clone(), SystemTime::now(), io);
     for bound in http {
         pages.listen(bound).map_err(ControlError::Runtime)?;
     }

@@ -28,6 +28,7 @@ pub struct Reporter {
 #[derive(Default)]
 struct Connection {
     peer: Option<SocketAddr>,
+    tls: Option<&'static str>,
     mechanism: Option<String>,
     user: Option<String>,
 }
@@ -172,10 +173,19 @@ impl Reporter {
             Level::Debug,
             format_args!("[C{connection}] Accepted connection to {} from {}", Or(&place, "?"), Or(&peer, "?")),
         );
+        self.remember(connection).peer = peer;
+    }
+
+    /// Notes a connection's TLS version for the line that reports its open.
+    pub(super) fn secured(&mut self, connection: u64, protocol: &'static str) {
+        self.remember(connection).tls = Some(protocol);
+    }
+
+    fn remember(&mut self, connection: u64) -> &mut Connection {
         if self.connections.len() >= CONNECTIONS_MAX {
             self.connections.pop_first();
         }
-        self.connections.insert(connection, Connection { peer, ..Connection::default() });
+        self.connections.entry(connection).or_default()
     }
 
     fn authenticated(&mut self, connection: u64, mechanism: String, user: Option<String>, accepted: bool) {
@@ -194,10 +204,11 @@ impl Reporter {
             Module::RouterCore,
             Level::Info,
             format_args!(
-                "[C{connection}] Connection Opened: dir=in host={} vhost={} encrypted=no auth={} user={} \
+                "[C{connection}] Connection Opened: dir=in host={} vhost={} encrypted={} auth={} user={} \
                  container_id={container_id} props={properties}",
                 Or(&known.peer, "?"),
                 Or(hostname, ""),
+                Or(&known.tls, "no"),
                 Or(&known.mechanism, "no"),
                 Or(&known.user, "(null)"),
             ),

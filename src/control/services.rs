@@ -7,6 +7,7 @@ use super::interior::Interior;
 use super::log::Log;
 use super::management::Management;
 use super::refusals::Refusals;
+use super::tls::Profiles;
 use super::{ControlError, Overrides};
 use crate::config::Config;
 use crate::dispatch::Notification;
@@ -22,6 +23,7 @@ pub(super) struct Services {
     pub router_id: String,
     pub mode: Mode,
     pub memory: Arc<Memory>,
+    pub tls: Rc<Profiles>,
     pub connectors: Connectors,
     pub refusals: Refusals,
     pub interior: Option<Interior>,
@@ -33,13 +35,14 @@ impl Services {
         config: &Config,
         router_id: &str,
         memory: &Arc<Memory>,
-        _log: &mut Log,
+        log: &mut Log,
     ) -> Result<Services, ControlError> {
         let mode = super::settings::mode(config);
         Ok(Services {
             router_id: router_id.to_owned(),
             mode,
             memory: memory.clone(),
+            tls: Rc::new(Profiles::load(config, log)?),
             connectors: Connectors::default(),
             refusals: Refusals::default(),
             interior: (mode == Mode::Interior).then(|| Interior::new(&config.router, router_id)),
@@ -59,8 +62,10 @@ impl Management {
         self.start_connectors();
     }
 
-    /// Rereads the services' files, on SIGHUP.
-    pub(super) async fn reload_services(self: Rc<Self>) {}
+    /// Rereads the services' files, on SIGHUP or RELOAD. Each service logs its errors and returns them.
+    pub(super) async fn reload_services(self: Rc<Self>) -> Vec<String> {
+        self.reload_tls().await
+    }
 
     pub(super) fn handle_notification(self: &Rc<Self>, _shard: ShardId, notification: Notification) {
         match notification {
@@ -73,6 +78,7 @@ impl Management {
             Notification::RouterRefused { connection, reason } => {
                 self.services.refusals.log(self.reporter.borrow_mut().log(), connection, reason)
             }
+            Notification::Transport(connection, event) => self.handle_transport_event(connection, event),
             Notification::Reply { ticket, value } => self.shards.reply(ticket, value),
         }
     }
@@ -80,6 +86,7 @@ impl Management {
     /// Applies a CREATE, UPDATE or DELETE that came in on connection `[Cn]`. On error nothing may have changed.
     pub(super) async fn apply_edit(self: &Rc<Self>, edit: &Edit, _connection: u64) -> Result<(), Response> {
         match edit.section.entity {
+            "sslProfile" => self.edit_ssl_profile(edit).await,
             "connector" => self.edit_connector(edit),
             entity => Err(Response::error(Status::NotImplemented, format!("{entity} cannot be changed at run time"))),
         }

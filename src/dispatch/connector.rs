@@ -82,8 +82,9 @@ impl Dispatch {
         let facts = &peer.facts;
         let Some(connector) = facts.profile.connector else { return false };
         let summary = format!(
-            "dir=out host={} vhost= encrypted=no auth={} user={} container_id={}",
+            "dir=out host={} vhost= encrypted={} auth={} user={} container_id={}",
             facts.host,
+            facts.tls.as_ref().map_or("no", |tls| tls.protocol),
             facts.mechanism.as_deref().unwrap_or("no"),
             facts.user.as_deref().unwrap_or("(null)"),
             facts.container,

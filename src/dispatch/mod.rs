@@ -42,6 +42,7 @@ mod service;
 mod settlement;
 mod shares;
 mod trace;
+mod transport;
 
 pub use connections::{ConnectionRow, CONNECTION_BYTES};
 pub(crate) use connector::ConnectorEvent;
@@ -51,6 +52,7 @@ pub(crate) use profile::Profile;
 pub use report::Report;
 pub use rows::{LinkRow, Page, RouterRow, Rows, Table};
 pub use service::{Answer, Request};
+pub(crate) use transport::TransportEvent;
 
 use crate::engine::{self, Engine, Event, LinkAnswer, RemoteAttach, RemoteError, Transfer, Transmit};
 use crate::ids::{ConnectionId, DeliveryId, LinkHandle, LinkId, Port, ShardId, WireDelivery};

@@ -11,6 +11,8 @@ pub(crate) enum Notification {
     Warning(String),
     /// The result of a function that the control thread ran on this shard.
     Reply { ticket: u64, value: Box<dyn Any + Send> },
+    /// A TLS or WebSocket event of connection `[Cn]`.
+    Transport(u64, super::TransportEvent),
     /// An event for the connector with this entity number.
     Connector(u64, super::ConnectorEvent),
     /// Connection `[Cn]` was closed because of what the router at its other end is or did.

@@ -24,8 +24,9 @@ use crate::ids::ShardId;
 use crate::mesh::Lanes;
 use crate::payload::Pool;
 use crate::security::Login;
-use crate::shard::{Io, Mailbox, Order, Place, Reports, Turn};
+use crate::shard::{Io, Layered, Mailbox, Order, Place, Reports, Turn};
 use crate::time::Time;
+use crate::transport::{tls, Transport};
 use figures::Tally;
 use peer::Part;
 use std::fmt;
@@ -101,13 +102,24 @@ pub(crate) struct Shape {
     pub jms: bool,
     /// How receivers connect, if not to the senders' peer.
     pub receiver_dial: Option<Dial>,
+    /// The TLS configuration of the senders' connections, and of the receivers'.
+    pub sender_tls: Option<tls::Context>,
+    pub receiver_tls: Option<tls::Context>,
     /// `None`: io_uring if it is available, else epoll.
     pub backend: Option<Backend>,
 }
 
 impl Default for Shape {
     fn default() -> Shape {
-        Shape { links: 1, anonymous: false, jms: false, receiver_dial: None, backend: None }
+        Shape {
+            links: 1,
+            anonymous: false,
+            jms: false,
+            receiver_dial: None,
+            sender_tls: None,
+            receiver_tls: None,
+            backend: None,
+        }
     }
 }
 
@@ -265,13 +277,13 @@ fn work(
     plan: Arc<Plan>,
     dial: &Dial,
     shared: &Arc<Shared>,
-    place: Place<Worker>,
+    place: Place<Layered<Worker>>,
 ) -> Result<Tally, String> {
     // A schedule in microseconds needs sleeps as exact.
     // SAFETY: no pointers.
     unsafe { libc::prctl(libc::PR_SET_TIMERSLACK, 1) };
     let pool = Pool::new(CHUNK_BYTES, CHUNKS_KEPT_MAX);
-    let worker = Worker::new(number, plan.clone(), shared.clone(), pool);
+    let worker = Layered::new(Worker::new(number, plan.clone(), shared.clone(), pool), Arc::default());
     let open = |backend| Io::open(backend, Arc::default());
     let io = match shared.shape.backend {
         Some(backend) => open(backend),
@@ -281,15 +293,19 @@ fn work(
     // Receivers first: what is sent to nobody is refused by some peers.
     for (part, count) in [(Part::Receiver, plan.receivers), (Part::Sender, plan.senders)] {
         let dial = shared.shape.receiver_dial.as_ref().filter(|_| part == Part::Receiver).unwrap_or(dial);
+        let tls = if part == Part::Receiver { &shared.shape.receiver_tls } else { &shared.shape.sender_tls };
         for index in (0..count).filter(|index| index % plan.threads == number) {
             let stream = (dial.connect)()?;
             stream.set_nodelay(true).map_err(|error| error.to_string())?;
             let id = turn.connect(stream.into());
-            turn.application.add(id, part, index, dial);
+            turn.application.upper.add(id, part, index, dial);
+            if let Some(tls) = tls {
+                turn.application.install(id, Transport::connect(tls, &dial.hostname)?, Time::ZERO);
+            }
         }
     }
     let result = turn.run().map_err(|error| error.to_string());
-    let tally = std::mem::replace(&mut turn.application.tally, Tally::new());
+    let tally = std::mem::replace(&mut turn.application.upper.tally, Tally::new());
     if result.is_err() {
         // The kernel may still use what is in there.
         std::mem::forget(turn);

@@ -7,9 +7,10 @@ use super::{Dial, End, Plan, Shared};
 use crate::engine::Transmit;
 use crate::ids::{ConnectionId, ShardId};
 use crate::payload::{Pool, Range};
-use crate::shard::{Application, Listener, Order};
+use crate::shard::{Application, Listener, Order, Upper};
 use crate::telemetry::Counters;
 use crate::time::Time;
+use crate::transport;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
@@ -187,6 +188,18 @@ fn due(plan: &Plan, start: Time, sender: usize, round: u64) -> Time {
 fn share(count: u64, among: usize, index: usize) -> u64 {
     let among = among as u64;
     count / among + u64::from((index as u64) < count % among)
+}
+
+impl Upper for Worker {
+    fn transport_failed(&mut self, _: ConnectionId, error: &transport::Error, _: Time) {
+        if !self.is_stopping {
+            self.shared.fail(error.to_string());
+        }
+    }
+
+    fn spare_buffer(&mut self) -> Transmit {
+        self.spares.pop().unwrap_or_default()
+    }
 }
 
 impl Application for Worker {

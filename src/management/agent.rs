@@ -136,6 +136,7 @@ impl Agent {
     pub fn begin(&mut self, request: &Request) -> Step {
         match self.plan(request) {
             Plan::Step(step) => step,
+            Plan::Reload => Step::Answer(not_implemented("RELOAD", NODE)),
             Plan::Edit(edit) if edit.operation == Operation::Delete => Step::Answer(self.commit(edit)),
             Plan::Edit(edit) => {
                 let text = format!("{}: only a running router can apply this change", edit.section.entity);
@@ -213,6 +214,7 @@ impl Agent {
             "GET-MGMT-NODES" => out.list(self.management_nodes(), |out, address| out.text(&address)),
             "GET-SCHEMA" => out.json(&self.schema.dump()),
             "GET-JSON-SCHEMA" => out.text(&self.json_schema(request)?),
+            "RELOAD" => return Ok(Plan::Reload),
             "GET-LOG" => return Ok(Plan::Step(Step::Log(count(request, "limit")?))),
             "READ" => return self.entity_operation(operation, None, request),
             _ => return Err(not_implemented(operation, NODE)),

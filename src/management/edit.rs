@@ -11,6 +11,8 @@ use crate::config::Configured;
 pub(crate) enum Plan {
     Step(Step),
     Edit(Edit),
+    /// Reread certificates and users, as on SIGHUP.
+    Reload,
 }
 
 /// A validated change. Apply it, then pass it to [`Agent::commit`].
@@ -20,6 +22,18 @@ pub(crate) struct Edit {
     pub entity: Entity,
     /// The same as a configuration section.
     pub section: Configured,
+}
+
+impl Response {
+    /// The response to RELOAD, given what could not be reloaded.
+    pub(crate) fn reloaded(errors: &[String]) -> Response {
+        if !errors.is_empty() {
+            return Response::error(Status::InternalError, errors.join("; "));
+        }
+        let mut body = super::out::Out::default();
+        body.map::<&str, ()>([], |_, ()| {});
+        Response::ok(body)
+    }
 }
 
 impl Agent {

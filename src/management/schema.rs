@@ -261,7 +261,7 @@ pub const DUMMY: &str = "dummy";
 
 const NODE_OPERATIONS: [&str; 6] =
     ["QUERY", "GET-TYPES", "GET-ANNOTATIONS", "GET-OPERATIONS", "GET-ATTRIBUTES", "GET-MGMT-NODES"];
-const OWN_OPERATIONS: [&str; 4] = ["GET-SCHEMA", "GET-JSON-SCHEMA", "GET-LOG", "PROFILE"];
+const OWN_OPERATIONS: [&str; 5] = ["GET-SCHEMA", "GET-JSON-SCHEMA", "GET-LOG", "PROFILE", "RELOAD"];
 
 #[rustfmt::skip]
 const LOG_STATS: &[Attribute] = &[

@@ -5,6 +5,8 @@ use crate::dispatch::{Dispatch, Profile};
 use crate::engine;
 use crate::ids::ConnectionId;
 use crate::time::Time;
+use crate::transport::{tls, Transport};
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
@@ -12,6 +14,29 @@ use std::sync::Arc;
 #[derive(Clone, Default)]
 pub(crate) struct Endpoint {
     pub profile: Arc<Profile>,
+    pub tls: Option<Arc<tls::Handle>>,
+}
+
+/// How a shard serves a socket that the control thread connected or upgraded.
+pub(crate) struct Handover {
+    pub side: Side,
+    pub transport: Option<Transport>,
+}
+
+pub(crate) enum Side {
+    Dialed(Dialed),
+    /// From this peer, on an HTTP listener.
+    Accepted(Acceptance, SocketAddr),
+}
+
+/// How a shard serves one incoming connection.
+#[derive(Clone)]
+pub(crate) struct Acceptance {
+    pub profile: Arc<Profile>,
+    pub engine: Arc<engine::Settings>,
+    pub link_capacity: u32,
+    /// The listener's number, or `u32::MAX` for one that no shard accepts on.
+    pub listener: u32,
 }
 
 /// How a shard serves one outgoing connection.
@@ -35,9 +60,9 @@ pub(crate) enum Command {
     /// Sets or replaces a listener's endpoint. Send it before the listener is added.
     SetEndpoint(Listener, Endpoint),
     Run(Task),
-    /// Takes over a socket that a connector dialed. The event loop passes it on as `Connected`.
-    Connect(OwnedFd, Box<Dialed>),
-    Connected(ConnectionId, Box<Dialed>),
+    /// Takes over a connected socket. The event loop passes it on as `Connected`.
+    Connect(OwnedFd, Box<Handover>),
+    Connected(ConnectionId, Box<Handover>),
 }
 
 /// Start-up settings beyond [`super::ShardSettings`].

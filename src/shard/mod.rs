@@ -29,6 +29,7 @@ mod application;
 mod buffers;
 mod command;
 mod driver;
+mod layered;
 mod ring;
 mod serve;
 mod spin;
@@ -40,8 +41,9 @@ mod turn;
 mod tests;
 
 pub use application::Application;
-pub(crate) use command::{Command, Dialed, Endpoint, Setup};
+pub(crate) use command::{Acceptance, Command, Dialed, Endpoint, Handover, Setup, Side};
 pub(crate) use driver::{Backend, Io};
+pub(crate) use layered::{Layered, Upper};
 pub use mailbox::{Change, Mailbox, Order, Report, Reports, PAGES_MAX};
 pub use ring::RingError;
 pub use turn::{Place, Turn};
@@ -175,7 +177,7 @@ fn start(
     settings: Arc<ShardSettings>,
     setup: Arc<Setup>,
     backend: Backend,
-    place: turn::Place<serve::Serve>,
+    place: turn::Place<Layered<serve::Serve>>,
 ) -> io::Result<Starting> {
     let (shard, mailbox) = (place.shard, place.mailbox.clone());
     let (give_doorbell, doorbell) = mpsc::channel();
@@ -223,7 +225,7 @@ fn run(
     settings: &ShardSettings,
     setup: &Setup,
     backend: Backend,
-    place: turn::Place<serve::Serve>,
+    place: turn::Place<Layered<serve::Serve>>,
     give_doorbell: mpsc::Sender<OwnedFd>,
     meeting: mpsc::Receiver<Meeting>,
 ) -> Result<(), ShardError> {
@@ -244,7 +246,8 @@ fn run(
     dispatch.set_moves(settings.moves);
     dispatch.serve_management(Time::ZERO);
     setup.initializers.iter().for_each(|initialize| initialize(&mut dispatch));
-    let serve = serve::Serve::new(dispatch, place.shard, place.mailbox.clone());
+    let serve =
+        Layered::new(serve::Serve::new(dispatch, place.shard, place.mailbox.clone()), settings.router.memory.clone());
     let mut turn = turn::Turn::with_io(serve, io, place, settings.stop_deadline, settings.busy_poll);
     turn.meet(doorbells);
     for (listener, endpoint) in listeners {

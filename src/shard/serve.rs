@@ -2,14 +2,16 @@
 
 use super::application::Application;
 use super::mailbox::{Change, Mailbox, Order, Report};
-use super::{Command, Endpoint, Listener};
+use super::{Acceptance, Command, Endpoint, Listener, Side, Upper};
 use crate::dispatch::{Dispatch, Moved};
 use crate::engine::Transmit;
 use crate::ids::{ConnectionId, ShardId};
 use crate::mesh::Parcel;
 use crate::payload::Range;
+use crate::security::TlsInfo;
 use crate::telemetry::Counters;
-use crate::time::Time;
+use crate::time::{RateLimit, Time};
+use crate::transport::{self, tls};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, Weak};
@@ -21,6 +23,7 @@ pub struct Serve {
     mailbox: Arc<Mailbox>,
     /// By listener number. An entry outlives its socket, so that a late accept cannot miss its security settings.
     endpoints: BTreeMap<u32, (Weak<TcpListener>, Endpoint)>,
+    transport_failures: RateLimit,
     reports_missed: u64,
     /// Answers to control that its full queue didn't take.
     answers: VecDeque<Report>,
@@ -38,10 +41,19 @@ impl Serve {
             shard,
             mailbox,
             endpoints: BTreeMap::new(),
+            transport_failures: RateLimit::default(),
             reports_missed: 0,
             answers: VecDeque::new(),
             now: Time::ZERO,
         }
+    }
+
+    fn accept(&mut self, id: ConnectionId, acceptance: Acceptance, peer: Option<SocketAddr>, now: Time) {
+        let Acceptance { profile, engine, link_capacity, listener } = acceptance;
+        let connection = self.dispatch.accepted(id, &engine, link_capacity, now);
+        self.dispatch.note_peer(id, &peer.map(|peer| peer.to_string()).unwrap_or_default(), listener);
+        self.dispatch.set_profile(id, profile);
+        self.report(Report::ConnectionAccepted { connection, listener, peer });
     }
 
     fn report(&mut self, report: Report) {
@@ -97,6 +109,30 @@ impl Serve {
     }
 }
 
+impl Upper for Serve {
+    fn listener_tls(&self, listener: &Listener) -> Option<Arc<tls::Handle>> {
+        self.endpoints.get(&listener.number)?.1.tls.clone()
+    }
+
+    fn secured(&mut self, id: ConnectionId, info: TlsInfo) {
+        self.dispatch.secured(id, info);
+        // Ahead of the report of the connection's open, whose log line names the TLS version.
+        self.pass_reports();
+    }
+
+    fn transport_failed(&mut self, id: ConnectionId, error: &transport::Error, now: Time) {
+        self.dispatch.transport_failed(id, error.to_string(), &mut self.transport_failures, now);
+    }
+
+    fn spare_buffer(&mut self) -> Transmit {
+        self.dispatch.spare_buffer()
+    }
+
+    fn deliveries(&self) -> u64 {
+        self.dispatch.deliveries_in + self.dispatch.deliveries_out
+    }
+}
+
 impl Application for Serve {
     type Parcel = Parcel;
     type Moved = Moved;
@@ -106,12 +142,13 @@ impl Application for Serve {
     }
 
     fn accepted(&mut self, id: ConnectionId, listener: &Listener, peer: Option<SocketAddr>, now: Time) {
-        let connection = self.dispatch.accepted(id, &listener.engine, listener.link_capacity, now);
-        self.dispatch.note_peer(id, &peer.map(|peer| peer.to_string()).unwrap_or_default(), listener.number);
-        if let Some((_, endpoint)) = self.endpoints.get(&listener.number) {
-            self.dispatch.set_profile(id, endpoint.profile.clone());
-        }
-        self.report(Report::ConnectionAccepted { connection, listener: listener.number, peer });
+        let acceptance = Acceptance {
+            profile: self.endpoints.get(&listener.number).map(|(_, it)| it.profile.clone()).unwrap_or_default(),
+            engine: listener.engine.clone(),
+            link_capacity: listener.link_capacity,
+            listener: listener.number,
+        };
+        self.accept(id, acceptance, peer, now);
     }
 
     #[inline]
@@ -230,10 +267,13 @@ impl Application for Serve {
                 self.endpoints.retain(|_, (socket, _)| socket.strong_count() > 0);
                 self.endpoints.insert(listener.number, (Arc::downgrade(&listener.socket), endpoint));
             }
-            Command::Connected(id, dialed) => {
-                self.dispatch.dialed(id, &dialed.engine, dialed.link_capacity, dialed.endpoint.profile, now);
-                self.dispatch.note_peer(id, &dialed.authority, u32::MAX);
-            }
+            Command::Connected(id, handover) => match handover.side {
+                Side::Accepted(acceptance, peer) => self.accept(id, acceptance, Some(peer), now),
+                Side::Dialed(dialed) => {
+                    self.dispatch.dialed(id, &dialed.engine, dialed.link_capacity, dialed.endpoint.profile, now);
+                    self.dispatch.note_peer(id, &dialed.authority, u32::MAX);
+                }
+            },
             // The event loop leaves it unhandled only while it is stopping.
             Command::Connect(..) => {}
             Command::Run(task) => task(&mut self.dispatch, now),

@@ -14,6 +14,7 @@
 //! - `router`: starts the router under test on a port of its own and stops it in an orderly way.
 //! - `flood`: sends and receives many messages fast.
 //! - `crowd`: very many well-behaved clients on one thread.
+//! - `pki`: certificates.
 //! - `programs`: builds and runs programs written with other people's client libraries.
 
 #![allow(dead_code)]
@@ -25,6 +26,7 @@ pub mod flood;
 pub mod http;
 pub mod mesh;
 pub mod pair;
+pub mod pki;
 pub mod programs;
 pub mod raw;
 pub mod router;

@@ -112,7 +112,6 @@ const MODULES: Kind = Choice(&[
     "DEFAULT",
 ]);
 
-const TLS: &str = "TLS";
 const SASL: &str = "SASL beyond ANONYMOUS";
 const POLICY: &str = "policy";
 const WAYPOINTS: &str = "waypoints and phases";
@@ -220,16 +219,17 @@ const ROUTER: &[Attribute] = &[
 ];
 
 const SSL_PROFILE: &[Attribute] = &[
-    unset("ciphers", Text, "Allowed cipher suites, by their OpenSSL names"),
-    unset("protocols", Text, "TLS versions that are allowed"),
-    unset("caCertFile", Path, "Trusted CA certificates").or(&["certDb"]),
-    unset("certFile", Path, "The certificate of the router"),
-    unset("privateKeyFile", Path, "Private key of certFile").or(&["keyFile"]),
-    unset("passwordFile", Path, "A file with the key's password").deprecated(),
-    unset("password", Text, "The key's password: env:NAME, file:PATH, pass:WORD or literal:WORD").hidden(),
-    unset("uidFormat", Text, "Which fields of a client's certificate make its user name"),
+    unset("ciphers", Text, "Allowed cipher suites, by their OpenSSL names").updated(),
+    unset("protocols", Text, "TLS versions that are allowed").updated(),
+    unset("caCertFile", Path, "Trusted CA certificates").or(&["certDb"]).updated(),
+    unset("certFile", Path, "The certificate of the router").updated(),
+    unset("privateKeyFile", Path, "Private key of certFile").or(&["keyFile"]).updated(),
+    unset("passwordFile", Path, "A file with the key's password").deprecated().updated(),
+    unset("password", Text, "The key's password: env:NAME, file:PATH, pass:WORD or literal:WORD").hidden().updated(),
+    unset("uidFormat", Text, "Which fields of a client's certificate make its user name").updated(),
     unset("uidNameMappingFile", Text, "File that maps certificate user names to display names")
-        .or(&["displayNameFile"]),
+        .or(&["displayNameFile"])
+        .updated(),
 ];
 
 const AUTH_SERVICE_PLUGIN: &[Attribute] = &[
@@ -246,15 +246,13 @@ const LISTENER: &[Attribute] = &[
     unset("socketAddressFamily", FAMILY, "Only addresses of this family").or(&["protocolFamily"]),
     attribute("role", ROLE, "normal", "Kind of peer: clients, interior routers, brokers or edge routers"),
     attribute("cost", Integer(1, i32::MAX as u64), "1", "Cost of a link to another router over this listener"),
-    unset("sslProfile", Text, "Name of the sslProfile of its connections").closed_without(TLS),
+    unset("sslProfile", Text, "Name of the sslProfile of its connections"),
     unset("saslMechanisms", Words, "SASL mechanisms that are offered"),
     attribute("authenticatePeer", Boolean, "no", "Require peers to authenticate").closed_without(SASL),
     unset("saslPlugin", Text, "Name of the authServicePlugin that authenticates peers").closed_without(SASL),
-    attribute("requireEncryption", Boolean, "no", "Refuse unencrypted connections").closed_without(TLS),
-    attribute("requireSsl", Boolean, "no", "Refuse connections without TLS").closed_without(TLS),
-    unset("trustedCertsFile", Path, "CA certificates accepted for client certificates")
-        .or(&["trustedCerts"])
-        .closed_without(TLS),
+    attribute("requireEncryption", Boolean, "no", "Refuse unencrypted connections"),
+    attribute("requireSsl", Boolean, "no", "Refuse connections without TLS"),
+    unset("trustedCertsFile", Path, "CA certificates accepted for client certificates").or(&["trustedCerts"]),
     attribute("maxFrameSize", ANY_U32, "16384", "Maximum incoming frame size in bytes, at least 512"),
     attribute("maxSessions", ANY_U32, "32768", "Maximum sessions per connection"),
     unset("maxSessionFrames", ANY_U32, "Incoming window of a session, in frames"),
@@ -280,7 +278,8 @@ const LISTENER: &[Attribute] = &[
     unset("failoverUrls", Items, "Alternative URLs advertised to clients").or(&["failoverList"]),
     attribute("healthz", Boolean, "yes", "An http listener answers /healthz"),
     attribute("metrics", Boolean, "yes", "An http listener answers /metrics"),
-    attribute("websockets", Boolean, "yes", "An http listener takes AMQP over WebSocket; not served yet"),
+    attribute("websockets", Boolean, "yes", "An http listener accepts AMQP over WebSocket"),
+    unset("allowedOrigins", Items, "Origins of other sites whose pages may open a WebSocket, or * for all"),
     attribute("http", Boolean, "no", "Serve HTTP on this port"),
     unset("httpRootDir", Path, "Directory of static files; implies http").or(&["httpRoot"]),
     attribute("messageLoggingComponents", Items, "none", "Message fields to log: none, all, or a list of names")
@@ -513,11 +512,10 @@ pub const ENTITIES: &[Entity] = &[
     entity("router", &[], ROUTER, "Router-wide settings").single(),
     entity(
         "sslProfile",
-        &[Create, Delete],
+        &[Create, Update, Delete],
         SSL_PROFILE,
         "Certificates and settings of TLS, for listeners and connectors",
-    )
-    .unserved(TLS, "it is left out"),
+    ),
     entity("authServicePlugin", &[Create, Delete], AUTH_SERVICE_PLUGIN, "A remote authentication service")
         .unserved(SASL, "it is left out"),
     entity("listener", &[Create, Delete], LISTENER, "A port on which connections are accepted"),

@@ -14,7 +14,8 @@ use crate::config::{Config, Configured, FailoverUrl};
 use crate::dispatch::ConnectorEvent;
 use crate::log::{Level, Module};
 use crate::management::{Datum, Edit, Response, Status};
-use crate::shard::{Command, Dialed};
+use crate::shard::{Command, Dialed, Handover, Side};
+use crate::transport::Transport;
 use failover::Targets;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -132,8 +133,8 @@ impl Connector {
                 _ = events.recv() => return,
             };
             match dialed {
-                Ok((socket, dialed)) => {
-                    self.management.shards.command(self.shard, Command::Connect(socket, Box::new(dialed))).await;
+                Ok((socket, handover)) => {
+                    self.management.shards.command(self.shard, Command::Connect(socket, Box::new(handover))).await;
                     if self.supervise(&mut events).await.is_none() {
                         break;
                     }
@@ -150,13 +151,12 @@ impl Connector {
         self.management.shards.run(self.shard, move |dispatch, _| dispatch.close_connector(number)).await;
     }
 
-    async fn dial(&self, delay: Duration) -> Result<(OwnedFd, Dialed), String> {
+    async fn dial(&self, delay: Duration) -> Result<(OwnedFd, Handover), String> {
         tokio::time::sleep(delay).await;
         let (services, target) = (&self.management.services, self.targets.current());
         // A connector with an sslProfile uses TLS with every target, whatever scheme a peer announced.
         match (target.scheme.as_deref(), self.section.text("sslProfile")) {
-            (_, Some(_)) => return Err("TLS is not supported".to_owned()),
-            (None | Some("amqp"), _) => {}
+            (None | Some("amqp"), _) | (Some("amqps"), Some(_)) => {}
             (Some("amqps"), None) => return Err("the target needs TLS, but the connector has no sslProfile".to_owned()),
             (Some(scheme), _) => return Err(format!("connectors do not support the scheme {scheme:?}")),
         }
@@ -175,7 +175,9 @@ impl Connector {
             authority: target.authority(),
         };
         let socket = dial::dial(target, self.section.text("socketAddressFamily").as_deref()).await;
-        Ok((socket.map_err(|error| error.to_string())?, dialed))
+        let socket = socket.map_err(|error| error.to_string())?;
+        let transport = dialed.endpoint.tls.as_ref().map(|tls| Transport::connect(&tls.current(), &target.host));
+        Ok((socket, Handover { transport: transport.transpose()?, side: Side::Dialed(dialed) }))
     }
 
     /// Follows a connection to its end. Returns `None` if the connector is deleted first.

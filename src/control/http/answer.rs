@@ -54,7 +54,7 @@ impl Http {
     }
 }
 
-/// WebSocket is what clients ask for on such a port, and AMQP over it isn't served.
+/// Refuses an upgrade to anything but WebSocket, and that too on a listener with `websockets: no`.
 fn refuse_upgrade() -> Response<Body> {
     let mut response = short(StatusCode::NOT_IMPLEMENTED, "no other protocol is served over HTTP\n");
     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -93,7 +93,7 @@ where
     }
 }
 
-fn short(status: StatusCode, text: &str) -> Response<Body> {
+pub(super) fn short(status: StatusCode, text: &str) -> Response<Body> {
     response(status, PLAIN, Bytes::copy_from_slice(text.as_bytes()))
 }
 

@@ -5,6 +5,7 @@
 
 use super::process::Process;
 use super::text::{self, Kind, Seconds, Text};
+use crate::control::tls::Expiry;
 use crate::dispatch::RouterRow;
 use crate::routing::{AddressRow, Spread, Unit, SPREAD_BOUNDS_MICROSECONDS};
 use Kind::{Counter, Gauge, Histogram, Summary, Untyped};
@@ -24,6 +25,7 @@ pub struct Figures<'a> {
     pub links_blocked: u64,
     pub addresses: &'a [AddressRow],
     pub process: Process,
+    pub(super) expiries: Vec<Expiry>,
 }
 
 /// A family of numbers of addresses: its name behind `ringway_address_`, its kind, its help, the number.
@@ -70,7 +72,18 @@ pub fn text(figures: &Figures<'_>) -> String {
     own_names(&mut text, figures.router);
     figures.process.write(&mut text);
     addresses(&mut text, figures.addresses);
+    certificates(&mut text, &figures.expiries);
     text.finish()
+}
+
+fn certificates(text: &mut Text, expiries: &[Expiry]) {
+    let name = "ringway_tls_certificate_expiry_timestamp_seconds";
+    if !expiries.is_empty() {
+        text.family(name, Kind::Gauge, "When the first certificate in a file of an sslProfile expires");
+    }
+    for expiry in expiries {
+        text.sample(name, &[("profile", &expiry.profile), ("file", expiry.attribute)], expiry.at);
+    }
 }
 
 /// `qdrouterd`'s names. There are no links to other routers or route containers, no fallback and no other routers yet, so

@@ -1,4 +1,4 @@
-//! HTTP on the listeners that say `http: yes`: health, metrics, files. Plain text of a few paths; no AMQP.
+//! HTTP on the listeners that say `http: yes`: health, metrics, files and upgrades to AMQP over WebSocket.
 //!
 //! Owns: those listeners' sockets and connections. Doesn't: touch what shards serve; it asks them for figures, by pages and at
 //! most once a second, however many scrape.
@@ -12,32 +12,39 @@
 //! Files: `answer` (a request's), `metrics` (what they say), `text` (how that is written), `process` (what the kernel knows).
 
 mod answer;
+mod connection;
 mod metrics;
 mod process;
+mod stream;
 mod text;
+mod websocket;
 
 use super::host::IoStatus;
+use super::report::Reporter;
 use super::shards::{Collected, Shards};
-use crate::config::ListenerConfig;
+use super::tls::Profiles;
+use crate::config::{Configured, ListenerConfig};
 use crate::dispatch::{RouterRow, Table};
+use crate::engine;
+use crate::shard::{Acceptance, Endpoint};
+use crate::time::RateLimit;
+use crate::transport::tls;
 use bytes::Bytes;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use metrics::Figures;
 pub(super) use process::memory_bytes;
 use process::Process;
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, VecDeque};
-use std::convert::Infallible;
 use std::future::Future;
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;
 use tokio::task::{AbortHandle, JoinHandle};
 use tower_http::services::fs::{DefaultServeDirFallback, ServeDir};
+use websocket::WebSockets;
 
 /// Connections of all HTTP listeners.
 const CONNECTIONS_MAX: usize = 128;
@@ -73,18 +80,42 @@ pub struct Site {
     healthz: bool,
     metrics: bool,
     files: Option<Files>,
+    tls: Option<Arc<tls::Handle>>,
+    websockets: Option<WebSockets>,
 }
 
 impl Site {
-    pub fn new(listener: &ListenerConfig) -> Site {
-        let files = listener.http_root_dir.as_ref().map(ServeDir::new);
-        Site { identity: listener.identity(), healthz: listener.healthz, metrics: listener.metrics, files }
+    pub(super) fn new(
+        listener: &ListenerConfig,
+        section: &Configured,
+        endpoint: &Endpoint,
+        engine: &Arc<engine::Settings>,
+    ) -> Site {
+        let acceptance = Acceptance {
+            engine: engine.clone(),
+            link_capacity: listener.link_capacity,
+            profile: endpoint.profile.clone(),
+            listener: u32::MAX,
+        };
+        Site {
+            identity: listener.identity(),
+            healthz: listener.healthz,
+            metrics: listener.metrics,
+            files: listener.http_root_dir.as_ref().map(ServeDir::new),
+            tls: endpoint.tls.clone(),
+            websockets: listener.websockets.then(|| WebSockets::new(acceptance, section.list("allowedOrigins"))),
+        }
     }
 }
 
 /// All HTTP listeners.
 pub struct Http {
     shards: Rc<Shards>,
+    reporter: Rc<RefCell<Reporter>>,
+    profiles: Rc<Profiles>,
+    /// Limits the log lines about failed handshakes and upgrades, in time since `origin`.
+    failures: RefCell<RateLimit>,
+    origin: Instant,
     started: SystemTime,
     io: IoStatus,
     /// Those that accept, by their listener's identity.
@@ -99,9 +130,19 @@ pub struct Http {
 }
 
 impl Http {
-    pub(super) fn new(shards: Rc<Shards>, started: SystemTime, io: IoStatus) -> Rc<Http> {
+    pub(super) fn new(
+        shards: Rc<Shards>,
+        reporter: Rc<RefCell<Reporter>>,
+        profiles: Rc<Profiles>,
+        started: SystemTime,
+        io: IoStatus,
+    ) -> Rc<Http> {
         Rc::new(Http {
             shards,
+            reporter,
+            profiles,
+            failures: RefCell::default(),
+            origin: Instant::now(),
             started,
             io,
             open: RefCell::default(),
@@ -158,21 +199,6 @@ impl Http {
         connections.push_back((id, serving.abort_handle()));
     }
 
-    async fn converse(&self, site: &Site, stream: TcpStream) {
-        let service = service_fn(|request| async { Ok::<_, Infallible>(self.answer(site, request).await) });
-        let mut connection = std::pin::pin!(http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEAD_TIME)
-            .max_buf_size(HEAD_BYTES_MAX)
-            .max_headers(HEADERS_MAX)
-            .serve_connection(TokioIo::new(stream), service));
-        // What went wrong on the way is the client's; it is gone.
-        if tokio::time::timeout(LIFE - LAST_ANSWER, connection.as_mut()).await.is_err() {
-            connection.as_mut().graceful_shutdown();
-            let _ = tokio::time::timeout(LAST_ANSWER, connection).await;
-        }
-    }
-
     /// Whether every shard answers, or did a moment ago.
     async fn is_healthy(&self) -> bool {
         let is_fresh = self.healthy_at.get().is_some_and(|at| at.elapsed() < FRESH);
@@ -204,7 +230,13 @@ impl Http {
         let router = self.router().await?;
         let links_blocked = links.iter().filter(|row| row.routing.is_blocked()).count() as u64;
         let process = Process::read(self.started, self.io);
-        let figures = Figures { router: &router, links_blocked, addresses: &addresses, process };
+        let figures = Figures {
+            router: &router,
+            links_blocked,
+            addresses: &addresses,
+            expiries: self.profiles.expiries(),
+            process,
+        };
         let text = Bytes::from(metrics::text(&figures));
         *kept = Some((Instant::now(), text.clone()));
         Some(text)
