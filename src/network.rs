@@ -37,6 +37,15 @@ impl RouterSet {
         self.0 >> router.0 & 1 == 1
     }
 
+    pub(crate) fn remove(&mut self, router: RouterIndex) {
+        self.0 &= !(1 << router.0);
+    }
+
+    #[inline]
+    pub(crate) fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
     /// Iterates in ascending order.
     #[inline]
     pub(crate) fn iter(self) -> impl Iterator<Item = RouterIndex> {

@@ -86,7 +86,7 @@ impl Management {
 
     async fn send_network_update(&self, update: NetworkUpdate) {
         let shard = update.shard();
-        let task = move |_: &mut crate::dispatch::Dispatch, _| drop(update);
+        let task = move |dispatch: &mut crate::dispatch::Dispatch, now| dispatch.apply_network_update(update, now);
         match shard {
             Some(shard) => self.shards.run(shard.0.into(), task).await,
             None => self.shards.run_all(task).await,

@@ -51,7 +51,9 @@ impl Services {
 
     /// Returns what the shards need before they accept connections.
     pub(super) fn shard_setup(&self, _config: &Config, _overrides: &Overrides) -> Setup {
-        Setup::default()
+        let (mut setup, mode) = (Setup::default(), self.mode);
+        setup.initializers.push(Box::new(move |dispatch| dispatch.set_mode(mode)));
+        setup
     }
 }
 
@@ -75,6 +77,7 @@ impl Management {
                 format_args!("{line}"),
             ),
             Notification::Connector(connector, event) => self.services.connectors.handle_event(connector, event),
+            Notification::Network(event) => self.handle_network_event(event),
             Notification::RouterRefused { connection, reason } => {
                 self.services.refusals.log(self.reporter.borrow_mut().log(), connection, reason)
             }

@@ -5,9 +5,12 @@
 //! ways, as they do by default, a message costs one look at its first bytes; only one that has annotations is looked into.
 
 use super::anonymous::Held;
+use super::envelope::{EnvelopeReader, Finding};
+use super::rewrite::{Recipient, Rewriter};
 use super::{find, Dispatch};
 use crate::engine::{self, Engine};
 use crate::ids::{ConnectionId, LinkHandle, LinkId};
+use crate::link::Mode;
 use crate::payload::{Packer, Payload};
 use crate::routing::{rejected, Arrival};
 use crate::time::Time;
@@ -20,8 +23,8 @@ const SCRATCH_BYTES_MAX: usize = 64 * 1024;
 pub(super) struct Annotations {
     /// Some listener doesn't take them off both ways.
     pub are_used: bool,
-    /// This router, in ingress and trace.
-    router: String,
+    pub reader: EnvelopeReader,
+    pub rewriter: Rewriter,
     /// A section that came in pieces.
     value: Vec<u8>,
     /// One that is made.
@@ -37,8 +40,19 @@ enum Verdict {
 }
 
 impl Annotations {
+    /// Makes the router part of a network, where any message may carry annotations.
+    pub fn set_mode(&mut self, router_id: &str, mode: Mode) {
+        (self.are_used, self.rewriter) = (true, Rewriter::new(router_id, mode));
+    }
+
     pub fn new(router_id: &str) -> Annotations {
-        Annotations { are_used: false, router: format!("0/{router_id}"), value: Vec::new(), section: Vec::new() }
+        Annotations {
+            are_used: false,
+            reader: EnvelopeReader::default(),
+            rewriter: Rewriter::new(router_id, Mode::Standalone),
+            value: Vec::new(),
+            section: Vec::new(),
+        }
     }
 }
 
@@ -82,6 +96,10 @@ impl Dispatch {
         };
         let Some(peer) = find(&mut self.peers, id) else { return Verdict::Pass };
         if place.section.is_none() {
+            return Verdict::Pass;
+        }
+        self.annotations.reader.read_payload(&held.payload, !more, peer.trust(), self.router.routes());
+        if self.annotations.reader.finding != Finding::Irregular {
             return Verdict::Pass;
         }
         let Annotations { value, section, .. } = &mut self.annotations;
@@ -141,22 +159,9 @@ impl Annotations {
     #[inline(never)]
     pub fn annotate(&mut self, to: &Engine, complete: bool, payload: &mut Payload, packer: &mut Packer) -> usize {
         let strip = to.settings().strip_outgoing;
-        let Ok(place) = Place::find(&*payload, complete) else { return 0 };
-        let length = place.section.map_or(0, |section| section.value.len());
-        if payload.is_empty() {
+        if strip && crate::wire::annotations::are_absent(payload) {
             return 0;
         }
-        let value = place.value(payload, &mut self.value);
-        let found = if length == 0 { Ok(RouterAnnotations::default()) } else { RouterAnnotations::read(value, strip) };
-        self.section.clear();
-        match found {
-            Err(_) => return 0,
-            Ok(found) if strip && !found.any => return 0,
-            Ok(_) if strip => RouterAnnotations::default().write(value, None, &mut self.section),
-            Ok(found) => found.write(value, Some(&self.router), &mut self.section),
-        }
-        let before = payload.len();
-        place.replace(payload, &self.section, |bytes| packer.pack(bytes));
-        before.saturating_sub(payload.len())
+        self.rewriter.rewrite(payload, complete, Recipient::client(strip), packer)
     }
 }

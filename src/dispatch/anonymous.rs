@@ -1,13 +1,13 @@
 //! Messages of an anonymous link: each says itself where it goes, in its properties' `to` (AMQP 1.0, section 3.2.4). And the
 //! begins of messages that are held until what has to be known of them has come.
 
+use super::envelope::Finding;
 use super::{find, Dispatch, Peer};
 use crate::ids::{ConnectionId, DeliveryId, LinkHandle, LinkId, SessionNumber, WireDelivery};
 use crate::limits;
 use crate::payload::Payload;
 use crate::routing::{rejected, Arrival};
 use crate::time::Time;
-use crate::wire::annotations::{Place, RouterAnnotations};
 use crate::wire::{message, WireError};
 
 /// A message's properties end within this many bytes, or it counts as having none: what is held for them is bounded.
@@ -124,9 +124,11 @@ impl Dispatch {
         let mut scratch = SCRATCH;
         // The address is read out of a second reference to the same bytes, while the first goes to the router.
         let probe = held.payload.clone();
-        let overridden = if self.annotations.are_used { self.overridden(id, &probe, !more) } else { None };
-        let found = match &overridden {
-            Some(to) => Destination::Address(to),
+        let overridden =
+            if self.annotations.are_used { self.read_envelope(id, link, &probe, !more, &mut scratch) } else { None };
+        let has_looped = self.annotations.are_used && self.annotations.reader.finding == Finding::TooManyHops;
+        let found = match overridden {
+            Some(found) => found,
             None => destination(&probe, !more, &mut scratch),
         };
         let (to, is_decodable) = match found {
@@ -142,7 +144,7 @@ impl Dispatch {
         };
         let Held { wire, message_format, settled, payload, .. } = held;
         let arrival = Arrival { wire, message_format, settled, complete: !more, payload, to };
-        if is_decodable {
+        if is_decodable && !has_looped {
             let owner = to.and_then(|to| self.owner_of_address(to)).filter(|owner| *owner != self.shard);
             if let Some(owner) = owner {
                 return self.forward(id, (handle, link), owner, arrival, now);
@@ -150,7 +152,7 @@ impl Dispatch {
             self.arrive(id, link, arrival, now);
         } else {
             let text = "the message can't be decoded as far as its properties";
-            let state = rejected("amqp:decode-error", text);
+            let state = if has_looped { crate::outcome::State::RELEASED } else { rejected("amqp:decode-error", text) };
             if let Some(delivery) = self.router.delivery_refused(link, arrival, state, now) {
                 self.keep(id, wire, delivery);
             }
@@ -158,14 +160,22 @@ impl Dispatch {
         1
     }
 
-    /// Where another router says that a message goes, if its connection's annotations are heard.
-    fn overridden(&mut self, id: ConnectionId, payload: &Payload, complete: bool) -> Option<String> {
-        if find(&mut self.peers, id)?.engine.settings().strip_incoming {
-            return None;
-        }
-        let place = Place::find(payload, complete).ok().filter(|place| place.section.is_some())?;
-        let mut scratch = Vec::new();
-        RouterAnnotations::read(place.value(payload, &mut scratch), false).ok()?.to.map(str::to_owned)
+    /// Gives routing the message's envelope. Returns the destination if the annotations name one.
+    fn read_envelope<'a>(
+        &mut self,
+        id: ConnectionId,
+        link: LinkId,
+        payload: &Payload,
+        complete: bool,
+        scratch: &'a mut Scratch,
+    ) -> Option<Destination<'a>> {
+        let reader = &mut self.annotations.reader;
+        reader.read_payload(payload, complete, find(&mut self.peers, id)?.trust(), self.router.routes());
+        self.router.set_envelope(link, reader.envelope);
+        let to = reader.to()?;
+        let Some(copy) = scratch.get_mut(..to.len()) else { return Some(Destination::Undecodable) };
+        copy.copy_from_slice(to.as_bytes());
+        std::str::from_utf8(copy).ok().map(Destination::Address)
     }
 
     /// Keeps the begin of a message until more of it is here.

@@ -17,7 +17,7 @@ use crate::ids::{ConnectionId, DeliveryId, LinkHandle, LinkId, Port, SessionNumb
 use crate::limits;
 use crate::link::{Direction, ReceiverSettleMode, SenderSettleMode};
 use crate::mesh::parcel::{cost_bytes, Accepted, Attaching, Decided, Happened};
-use crate::mesh::Note;
+use crate::mesh::{Forwarding, Message, Note};
 use crate::outcome::{Fault, State};
 use crate::payload::Payload;
 use crate::routing::Arrival;
@@ -147,6 +147,10 @@ impl Dispatch {
             return 1;
         }
         if let Some(peer) = find(&mut self.peers, id) {
+            // A neighbor's HELLOs must not wait. Its credit and windows bound what it adds.
+            if peer.neighbor.is_some() {
+                return 1;
+            }
             peer.rests_for = Some(owner);
         }
         REST
@@ -363,6 +367,10 @@ impl Dispatch {
                 receiver_settle_mode: view.map_or(ReceiverSettleMode::First, |view| view.receiver_settle_mode()),
             });
             self.note_home(id, handle, owner, Happened::Attached(attaching));
+        }
+        if let Some(envelope) = self.router.envelope(link) {
+            let message = Forwarding::Envelope { port: Port { connection: id, link: handle }, envelope };
+            self.outbox.push_message(owner, Message::Forwarding(message), &[], &Payload::new());
         }
         self.deliver_elsewhere(id, handle, owner, arrival)
     }

@@ -2,6 +2,7 @@
 //! where to. What isn't usual goes on one by one, as if it had been told so.
 
 use super::anonymous::Held;
+use super::batch::Group;
 use super::outputs::Outputs;
 use super::{find, writing, Dispatch, Peer};
 use crate::engine::{Arrivals, Run, Sent};
@@ -11,7 +12,6 @@ use crate::payload::Payload;
 use crate::routing::{Assigned, Inlet, Output, Passed, Told};
 use crate::run::{Arrived, Settled};
 use crate::time::Time;
-use crate::wire;
 
 /// What runs are put into on their way through the rooms.
 #[derive(Default)]
@@ -39,12 +39,6 @@ fn inlet(link: LinkId, run: &Arrivals) -> Inlet {
     Inlet { link, session: run.session, message_format: run.message_format, settled: run.settled }
 }
 
-/// It says nothing to routers.
-#[inline]
-fn is_plain(run: &Arrivals, item: &Arrived) -> bool {
-    wire::annotations::are_absent_in(run.payload_bytes(item))
-}
-
 impl Dispatch {
     /// Passes a run of a connection's on, with the items that it was polled with. What it counts as.
     #[inline]
@@ -57,8 +51,11 @@ impl Dispatch {
                 self.runs.arrived = items;
                 cost
             }
-            Run::Credit { token, delivery_count, limit, drain, .. } => {
+            Run::Credit { link, token, delivery_count, limit, drain, .. } => {
                 self.router.credit(*token, *delivery_count, *limit, *drain, now);
+                if self.annotations.are_used {
+                    self.neighbor_credit(id, *link, *drain);
+                }
                 1
             }
             Run::Settled(state) => {
@@ -75,14 +72,20 @@ impl Dispatch {
     #[inline(never)]
     fn arrivals(&mut self, id: ConnectionId, run: &Arrivals, items: &mut [Arrived], now: Time) -> u64 {
         let (mut left, mut cost) = (items, 0u64);
+        let mut group = Group { count: 0, address: None, is_plain: false };
         while !left.is_empty() {
             let gone = run.token.map_or(0, |link| {
-                let passed = self.pass(link, run, left, now);
-                if passed == left.len() {
+                if group.count == 0 {
+                    group = self.next_group(id, link, run, left);
+                }
+                let items = &mut left[..group.count];
+                let passed = self.pass(id, link, group, run, items, now);
+                if passed == items.len() {
                     return passed;
                 }
-                passed + self.queue(id, link, run, &mut left[passed..], now)
+                passed + self.queue(id, link, group, run, &mut items[passed..], now)
             });
+            group.count -= gone;
             let (gone, others) = std::mem::take(&mut left).split_at_mut(gone);
             self.deliveries_in += gone.len() as u64;
             cost = cost.saturating_add(gone.len() as u64);
@@ -93,7 +96,10 @@ impl Dispatch {
             if !run.settled {
                 peer.engine.set_incoming_tokens(run.session, gone);
             }
-            if let Some((unusual, others)) = others.split_first_mut() {
+            if !gone.is_empty() && group.count == 0 {
+                left = others;
+            } else if let Some((unusual, others)) = others.split_first_mut() {
+                group.count = group.count.saturating_sub(1);
                 let transfer = peer.engine.transfer_of(run, unusual);
                 cost = cost.saturating_add(self.transfer(id, transfer, true, now));
                 left = others;
@@ -103,40 +109,73 @@ impl Dispatch {
     }
 
     /// Passes deliveries of one link on to consumers, as far as they are usual. How many those are.
-    fn pass(&mut self, link: LinkId, run: &Arrivals, items: &mut [Arrived], now: Time) -> usize {
-        let inlet = inlet(link, run);
-        let Inlet { message_format, settled, .. } = inlet;
+    fn pass(
+        &mut self,
+        id: ConnectionId,
+        link: LinkId,
+        group: Group,
+        run: &Arrivals,
+        items: &mut [Arrived],
+        now: Time,
+    ) -> usize {
+        let (inlet, message_format) = (inlet(link, run), run.message_format);
         let mut passed = 0;
-        while passed < items.len() && !self.annotations.are_used {
+        while let Some(address) = group.address.filter(|_| passed < items.len()) {
             let left = &mut items[passed..];
-            let takes = |port: Port, items: &[Arrived]| {
-                let room = room_for(&mut self.peers, &mut self.outputs, &mut self.pending, port, items);
+            let (router, mut egress) = self.egress();
+            let taken = router.pass_to(&inlet, address, left, now, |outlet, items| {
                 // Elsewhere one at a time, as its home or the router may say no.
-                items[..room.unwrap_or(items.len().min(1))].iter().take_while(|item| is_plain(run, item)).count()
-            };
-            let Some(Passed { port, count }) = self.router.pass(&inlet, left, now, takes) else { break };
+                let elsewhere = items.len().min(outlet.label.is_none().into());
+                egress.room_for(outlet, group.is_plain, items, |item| run.payload_bytes(item)).unwrap_or(elsewhere)
+            });
+            let (Some((Passed { port, count }, settled)), exit) = (taken, egress.exit) else { break };
+            let batch = &left[..count];
             passed += count;
-            match find(&mut self.peers, port.connection) {
-                Some(peer) => {
-                    self.deliveries_out += count as u64;
-                    if !peer.engine.send_run(port.link, run, &left[..count]) {
-                        self.session_blocked(port);
-                    }
+            match exit.and_then(|exit| Some((exit, &mut find(&mut self.peers, exit.port.connection)?.engine))) {
+                Some((exit, engine)) => {
+                    let has_room = match exit.splice(&self.annotations) {
+                        Some(splice) => {
+                            engine
+                                .send_spliced(exit.port.link, (message_format, settled), batch, splice, |_| &run.frames)
+                        }
+                        None => engine.send_run(port.link, run, batch),
+                    };
+                    self.batch_sent(exit, count, settled, has_room);
                 }
                 None => {
-                    let (delivery, payload) = (left[0].delivery, run.payload(&left[0]));
+                    let (delivery, payload) = (batch[0].delivery, run.payload(&batch[0]));
                     self.tell(Output::Send { port, delivery, message_format, settled, complete: true, payload });
                 }
+            }
+            if settled && !run.settled {
+                self.settle_arrivals(id, run, batch);
             }
         }
         passed
     }
 
+    /// Tells the previous router that messages which it marked as pre-settled were delivered.
+    #[inline(never)]
+    fn settle_arrivals(&mut self, id: ConnectionId, run: &Arrivals, items: &[Arrived]) {
+        let Some(engine) = self.engine(id) else { return };
+        for item in items {
+            engine.dispose_incoming(WireDelivery { session: run.session, delivery_id: item.delivery_id }, None, true);
+        }
+    }
+
     /// Deliveries that weren't passed on wait for a consumer, as far as they are usual. How many those are.
     #[inline(never)]
-    fn queue(&mut self, id: ConnectionId, link: LinkId, run: &Arrivals, items: &mut [Arrived], now: Time) -> usize {
-        let usual = |items: &[Arrived]| items.iter().take_while(|item| is_plain(run, item)).count();
-        let count = self.router.queue(&inlet(link, run), &run.frames, items, now, usual);
+    fn queue(
+        &mut self,
+        id: ConnectionId,
+        link: LinkId,
+        group: Group,
+        run: &Arrivals,
+        items: &mut [Arrived],
+        now: Time,
+    ) -> usize {
+        let Some(address) = group.address else { return 0 };
+        let count = self.router.queue_at(&inlet(link, run), address, &run.frames, items, now, <[Arrived]>::len);
         if let Some(peer) = find(&mut self.peers, id).filter(|_| count > 0) {
             let bytes = items[..count].iter().map(|item| item.bytes as usize).sum();
             peer.engine.payload_returned(run.session, bytes);
@@ -147,28 +186,32 @@ impl Dispatch {
     /// Sends deliveries that waited, where they are usual. False: something else is to be done first.
     #[inline]
     pub(super) fn send_waited(&mut self) -> bool {
-        self.router.has_waiting() && !self.annotations.are_used && self.send_run_that_waited()
+        self.router.has_waiting() && self.send_run_that_waited()
     }
 
     #[inline(never)]
     fn send_run_that_waited(&mut self) -> bool {
-        let Runs { waited, payloads, .. } = &mut self.runs;
-        let takes = |port: Port, items: &[Arrived]| {
-            room_for(&mut self.peers, &mut self.outputs, &mut self.pending, port, items).unwrap_or(0)
-        };
-        let Some(Assigned { port, message_format, settled }) = self.router.assign_run(waited, payloads, takes) else {
-            return false;
-        };
-        self.deliveries_out += waited.len() as u64;
-        let engine = find(&mut self.peers, port.connection).map(|peer| &mut peer.engine);
-        let has_room =
-            engine.is_none_or(|engine| engine.send_waited(port.link, (message_format, settled), waited, payloads));
+        let (mut waited, mut payloads) =
+            (std::mem::take(&mut self.runs.waited), std::mem::take(&mut self.runs.payloads));
+        let (router, mut egress) = self.egress();
+        let assigned = router.assign_batch(&mut waited, &mut payloads, |outlet, items, payloads| {
+            egress.room_for(outlet, false, items, |item| payloads.of(item)).unwrap_or(0)
+        });
+        if let (Some(Assigned { message_format, settled, .. }), Some(exit)) = (assigned, egress.exit) {
+            let (link, kind) = (exit.port.link, (message_format, settled));
+            let has_room =
+                find(&mut self.peers, exit.port.connection).is_none_or(|peer| match exit.splice(&self.annotations) {
+                    Some(splice) => {
+                        peer.engine.send_spliced(link, kind, &waited, splice, |at| &payloads[at].ranges()[0])
+                    }
+                    None => peer.engine.send_waited(link, kind, &waited, &payloads),
+                });
+            self.batch_sent(exit, waited.len(), settled, has_room);
+        }
         waited.clear();
         payloads.clear();
-        if !has_room {
-            self.session_blocked(port);
-        }
-        true
+        (self.runs.waited, self.runs.payloads) = (waited, payloads);
+        assigned.is_some()
     }
 
     /// As `pass`, of a whole delivery whose frame lay in several reads. Gives it back where it isn't usual.
@@ -206,6 +249,9 @@ impl Dispatch {
     #[inline(never)]
     fn settled(&mut self, id: ConnectionId, state: &Option<State>, items: &mut [Settled], now: Time) -> u64 {
         let outcome = state.as_ref().map_or(StateKind::Other, |state| state.kind);
+        if let Some(first) = items.first().filter(|_| self.annotations.are_used) {
+            self.count_neighbor_outcomes(id, first.wire.session, outcome, items.len() as u32);
+        }
         let (mut at, mut cost) = (0, 0u64);
         while at < items.len() {
             let left = &mut items[at..];
@@ -243,6 +289,9 @@ impl Dispatch {
         let Told { port, session, .. } = told;
         if let Some(engine) = self.engine(port.connection) {
             return engine.dispose_incoming_run(session, items, state);
+        }
+        if port.connection == ConnectionId::ROUTER {
+            return;
         }
         for item in items {
             let wire = WireDelivery { session, delivery_id: item.sender_id };

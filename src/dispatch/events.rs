@@ -116,7 +116,7 @@ impl Publisher {
         self.subscribers.insert(subscriber, subscription);
     }
 
-    fn is_full(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         self.subscribers.len() >= SUBSCRIBERS_MAX
     }
 

@@ -20,14 +20,17 @@ mod admission;
 mod annotations;
 mod anonymous;
 mod away;
+mod batch;
 mod commands;
 mod connections;
 mod connector;
 mod direct;
+mod envelope;
 mod events;
 mod handshake;
 mod logging;
 mod moving;
+mod network;
 mod notes;
 mod notification;
 mod opening;
@@ -37,6 +40,7 @@ mod profile;
 mod proxies;
 mod report;
 mod requests;
+mod rewrite;
 mod rows;
 mod service;
 mod settlement;
@@ -118,6 +122,8 @@ struct Peer {
     away: Option<Box<Away>>,
     /// It is deferred until this shard takes more.
     rests_for: Option<ShardId>,
+    /// Present on an open inter-router connection.
+    neighbor: Option<Box<network::Neighbor>>,
 }
 
 pub struct Dispatch {
@@ -179,6 +185,7 @@ impl Peer {
             moving: None,
             away: None,
             rests_for: None,
+            neighbor: None,
         }
     }
 
@@ -320,7 +327,8 @@ impl Dispatch {
                     self.outputs.lend(&mut peer.engine, &mut peer.output_bytes);
                 }
                 let event = peer.engine.poll_batch()?;
-                self.event(id, event, now)
+                let event = if peer.neighbor.is_some() { self.neighbor_event(id, event) } else { Some(event) };
+                event.map_or(1, |event| self.event(id, event, now))
             }
         };
         Some(cost.saturating_add(self.router.take_steps() / STEPS_AN_EVENT))
@@ -517,6 +525,10 @@ impl Dispatch {
         self.deliveries_in += 1;
         if let Some(peer) = find(&mut self.peers, id) {
             peer.facts.last_delivery = Some(now);
+            if peer.neighbor.as_ref().is_some_and(|neighbor| neighbor.is_control_link(transfer.link)) {
+                self.receive_control(id, transfer.wire, &transfer.payload, transfer.more);
+                return RARE_EVENT_COST;
+            }
         }
         let Some(link) = transfer.token else { return 1 };
         let Transfer { link: handle, wire, message_format, settled, more, payload, .. } = transfer;
@@ -675,6 +687,9 @@ impl Dispatch {
             self.resume();
         }
         loop {
+            if self.next_address_report().is_some_and(|at| at <= now) {
+                self.report_addresses(now);
+            }
             // What nobody's events brought about.
             self.apply_outputs();
             while let Some(id) = self.pending.pop() {
@@ -711,7 +726,7 @@ impl Dispatch {
 
     /// When to call `run` though nothing happens.
     pub fn next_timeout(&self) -> Option<Time> {
-        let timeout = self.router.poll_timeout();
+        let timeout = crate::time::earliest([self.router.poll_timeout(), self.next_address_report()]);
         // Who rests for a crowded shard goes on when that has room.
         let goes_on = |id: &ConnectionId| {
             let peer = self.peers.get(id.index as usize).and_then(Option::as_ref);

@@ -75,6 +75,9 @@ impl Dispatch {
 
     /// A peer attaches a link: here, at its owner's, or where the connection then lives.
     pub(super) fn attach_asked(&mut self, id: ConnectionId, link: LinkHandle, attach: Box<RemoteAttach>, now: Time) {
+        if self.attach_router_link(id, link, &attach) {
+            return;
+        }
         self.decline_source_options(id, link, &attach, now);
         let Some(owner) = self.owner_of(&attach.terminus) else { return self.attached(id, link, &attach, now) };
         let Some(peer) = find(&mut self.peers, id) else { return };

@@ -13,8 +13,8 @@ struct Bytes<'p> {
     left: &'p [u8],
 }
 
-impl Bytes<'_> {
-    fn take(&mut self, count: u32) -> &[u8] {
+impl<'p> Bytes<'p> {
+    fn take(&mut self, count: u32) -> &'p [u8] {
         let (taken, left) = self.left.split_at((count as usize).min(self.left.len()));
         self.left = left;
         taken
@@ -48,12 +48,22 @@ impl Dispatch {
         self.outbox.recycle(from, parcel, notes);
     }
 
-    fn handle_message(&mut self, _from: ShardId, message: Message, _bytes: &mut Bytes<'_>, _now: Time) {
+    fn handle_message(&mut self, from: ShardId, message: Message, bytes: &mut Bytes<'_>, now: Time) {
         match message {
+            Message::Forwarding(message) => {
+                let count = if let crate::mesh::Forwarding::Transmit { bytes, .. } = message { bytes } else { 0 };
+                let payload = bytes.payload(count, &mut self.packer);
+                self.handle_forwarding(from, message, payload, now);
+            }
             Message::DisposeSent { port, delivery, state, settled } => {
                 self.dispose_queued(port, delivery, state, settled)
             }
         }
+    }
+
+    /// Handles a note without payload that this shard addresses to itself.
+    pub(super) fn handle_own_note(&mut self, note: Note) {
+        self.handle_note(self.shard, note, &mut Bytes { left: &[] }, self.router.now());
     }
 
     fn handle_note(&mut self, from: ShardId, note: Note, bytes: &mut Bytes<'_>, now: Time) {
@@ -110,11 +120,11 @@ impl Dispatch {
         }
     }
 
-    fn cargo_from_home(&mut self, what: &Happened, bytes: &mut Bytes<'_>) -> Cargo {
+    fn cargo_from_home<'p>(&mut self, what: &Happened, bytes: &mut Bytes<'p>) -> Cargo<'p> {
         match *what {
             Happened::Delivery { to_bytes, bytes: count, .. } => {
                 let to = std::str::from_utf8(bytes.take(u32::from(to_bytes))).ok();
-                let to = to.filter(|to| !to.is_empty()).map(str::to_owned);
+                let to = to.filter(|to| !to.is_empty());
                 Cargo { to, payload: bytes.payload(count, &mut self.packer) }
             }
             Happened::DeliveryMore { bytes: count, .. } => {

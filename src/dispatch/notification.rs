@@ -7,6 +7,8 @@ use super::Dispatch;
 use std::any::Any;
 
 pub(crate) enum Notification {
+    /// An event for the routing protocol.
+    Network(crate::network::NetworkEvent),
     /// A line for the log, from `Dispatch::warn`.
     Warning(String),
     /// The result of a function that the control thread ran on this shard.

@@ -65,5 +65,6 @@ impl Dispatch {
                 version: open.version,
             });
         }
+        self.open_neighbor(id);
     }
 }

@@ -8,6 +8,7 @@
 //!   for the session, is bounded by [`WAITING_BYTES_MAX`]; beyond that the session is blocked.
 //! - Of a delivery that streams, the home says what was sent, as an engine here would.
 
+use super::network::NextHop;
 use super::outbox::Outbox;
 use super::Dispatch;
 use crate::arena::Arena;
@@ -38,6 +39,8 @@ pub(super) struct Proxy {
     number: u64,
     links: BTreeMap<LinkHandle, ProxyLink>,
     sessions: BTreeMap<SessionNumber, Waiting>,
+    /// Present if the proxy is the connection of routing's hops to a neighbor.
+    next_hop: Option<Box<NextHop>>,
 }
 
 pub(super) struct ProxyLink {
@@ -112,11 +115,31 @@ impl Proxies {
     /// A proxy of a connection that lives, or will live, on `home`. Gives what routing calls it.
     pub fn open(&mut self, home: ShardId, connection: Option<ConnectionId>, number: u64) -> ConnectionId {
         let (links, sessions) = (BTreeMap::new(), BTreeMap::new());
-        let id = self.all.insert(Proxy { home, connection, waiting: Vec::new(), number, links, sessions });
+        let id =
+            self.all.insert(Proxy { home, connection, waiting: Vec::new(), number, links, sessions, next_hop: None });
         if let Some(connection) = connection {
             self.know(home, connection, id);
         }
         Proxies::outside(id)
+    }
+
+    /// Returns a connection id for routing's hops to a neighbor.
+    pub fn open_next_hop(&mut self, home: ShardId, next_hop: NextHop) -> ConnectionId {
+        let id = self.open(home, None, 0);
+        if let Some(proxy) = self.get_mut(id) {
+            proxy.next_hop = Some(Box::new(next_hop));
+        }
+        id
+    }
+
+    #[inline]
+    pub fn next_hop(&mut self, id: ConnectionId) -> Option<&mut NextHop> {
+        self.get_mut(id)?.next_hop.as_deref_mut()
+    }
+
+    /// Returns routing's id of a link of another shard's connection.
+    pub fn link(&mut self, home: ShardId, port: Port) -> Option<LinkId> {
+        self.link_mut(home, port).map(|link| link.link)
     }
 
     /// Where a connection is in `known`: first the router's own, then by index.
@@ -250,6 +273,9 @@ impl Dispatch {
         }
         // Else it is for a connection that is over.
         let Some(proxy) = self.proxies.get_mut(output.connection()) else { return };
+        if let Some(neighbor) = proxy.next_hop.as_ref().map(|hop| hop.connection) {
+            return self.hop_output(neighbor, output);
+        }
         match &output {
             Output::Send { port, complete, payload, .. } => {
                 let Some(link) = proxy.links.get_mut(&port.link) else { return };
@@ -297,7 +323,7 @@ impl Dispatch {
         self.proxies.know(home, connection, Proxies::inside(proxy));
     }
 
-    pub(super) fn happened(&mut self, home: ShardId, port: Port, what: Happened, payload: Cargo, now: Time) {
+    pub(super) fn happened(&mut self, home: ShardId, port: Port, what: Happened, payload: Cargo<'_>, now: Time) {
         if let Happened::Attached(attaching) = what {
             return self.attach_for(home, port, &attaching, now);
         }
@@ -318,7 +344,7 @@ impl Dispatch {
                 self.apply_outputs();
             }
             Happened::Delivery { wire, message_format, settled, complete, .. } => {
-                let to = payload.to.as_deref();
+                let to = payload.to;
                 let arrival = Arrival { wire, message_format, settled, complete, payload: payload.payload, to };
                 self.router.delivery(link, arrival, now);
                 if is_looked_through {
@@ -471,8 +497,8 @@ impl Dispatch {
 
 /// What a note brings along.
 #[derive(Default)]
-pub(super) struct Cargo {
-    pub to: Option<String>,
+pub(super) struct Cargo<'a> {
+    pub to: Option<&'a str>,
     pub payload: Payload,
 }
 

@@ -96,8 +96,10 @@ impl Dispatch {
     }
 
     fn router_row(&self) -> RouterRow {
+        let mut counters = *self.router.totals();
+        self.router.transit().subtract_from(&mut counters);
         RouterRow {
-            counters: *self.router.totals(),
+            counters,
             spread: *self.router.spread(),
             connections: self.router.connections_len() as u64,
             links: self.router.peer_links_len() as u64,

@@ -34,6 +34,8 @@ impl Dispatch {
             let state = state.clone();
             if let Some(engine) = self.engine(port.connection) {
                 engine.dispose_sent(port.link, delivery, state, settled);
+            } else if let Some(neighbor) = self.proxies.next_hop(port.connection).map(|hop| hop.connection) {
+                self.dispose_at_neighbor(neighbor, delivery, state, settled);
             } else if let Some((home, connection)) = self.proxies.get(port.connection).and_then(|proxy| proxy.origin())
             {
                 if settled || !self.outbox.is_crowded(home) {

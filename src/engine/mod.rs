@@ -52,6 +52,7 @@ pub(crate) use attach::{AttachError, AttachFields};
 pub use connection::Engine;
 pub use moving::Suspended;
 pub(crate) use opening::OpenProperties;
+pub(crate) use outgoing::Splice;
 pub use run::{Arrivals, Run};
 pub use settings::{Settings, CAPABILITIES, PRODUCT};
 pub use transmit::Transmit;

@@ -52,6 +52,17 @@ pub(super) struct Sending {
     pub settlement: Option<Option<State>>,
 }
 
+/// Replaces the first bytes of every message in a batch.
+#[derive(Clone, Copy)]
+pub(crate) struct Splice<'a> {
+    pub removed: usize,
+    pub inserted: &'a [u8],
+}
+
+impl Splice<'_> {
+    const NONE: Splice<'static> = Splice { removed: 0, inserted: &[] };
+}
+
 /// Why no further frame of a delivery is written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pause {
@@ -199,6 +210,12 @@ impl Engine {
     /// How many of a run's deliveries, from the first on, `send_run` takes on an outgoing link at once, each in one frame.
     #[inline]
     pub fn room_for(&self, link: LinkHandle, items: &[Arrived]) -> usize {
+        self.room_for_grown(link, items, 0)
+    }
+
+    /// Like [`Engine::room_for`], for messages that each grow by `growth` bytes.
+    #[inline(always)]
+    pub(crate) fn room_for_grown(&self, link: LinkHandle, items: &[Arrived], growth: usize) -> usize {
         let Some(state) = self.links.get(link) else { return 0 };
         let usable = state.state == LinkState::Attached && state.direction == Direction::Outgoing;
         let apart = self.trace.is_some() || self.settings.sabotage.is(Sabotage::SendTwice);
@@ -213,8 +230,8 @@ impl Engine {
         let payload_max = state.max_message_size.min(frame_max as u64);
         let mut output_bytes = self.output.len();
         let fits = |item: &&Arrived| {
-            let fits = output_bytes < self.output_mark && u64::from(item.bytes) <= payload_max;
-            output_bytes += item.bytes as usize + HEAD_BYTES_MAX;
+            let fits = output_bytes < self.output_mark && u64::from(item.bytes) + growth as u64 <= payload_max;
+            output_bytes += item.bytes as usize + HEAD_BYTES_MAX + growth;
             fits
         };
         items.iter().take_while(fits).count()
@@ -224,14 +241,57 @@ impl Engine {
     #[inline]
     pub fn send_run(&mut self, link: LinkHandle, run: &Arrivals, items: &[Arrived]) -> bool {
         let bytes = |_: usize, item: &Arrived| run.payload_bytes(item);
-        self.send_each(link, (run.message_format, run.settled), items, bytes, |_, item| run.payload_range(item))
+        self.send_each(link, (run.message_format, run.settled), items, Splice::NONE, bytes, |_, item| {
+            run.payload_range(item)
+        })
     }
 
     /// As `send_run`, of deliveries that have a payload of one range each. `kind`: their message-format, whether they are settled.
     #[inline]
     pub fn send_waited(&mut self, link: LinkHandle, kind: (u32, bool), items: &[Arrived], all: &[Payload]) -> bool {
         let range = |at: usize| &all[at].ranges()[0];
-        self.send_each(link, kind, items, |at, _| range(at).as_slice(), |at, _| range(at).clone())
+        self.send_each(link, kind, items, Splice::NONE, |at, _| range(at).as_slice(), |at, _| range(at).clone())
+    }
+
+    /// Like [`Engine::send_run`], with a new start for each message. An item lies at `item.start` in `range(index)`.
+    #[inline(never)]
+    pub(crate) fn send_spliced<'a>(
+        &mut self,
+        link: LinkHandle,
+        kind: (u32, bool),
+        items: &[Arrived],
+        splice: Splice<'_>,
+        range: impl Fn(usize) -> &'a Range,
+    ) -> bool {
+        let rest = |item: &Arrived| item.start as usize + splice.removed..(item.start + item.bytes) as usize;
+        let bytes = |at: usize, item: &Arrived| &range(at).as_slice()[rest(item)];
+        self.send_each(link, kind, items, splice, bytes, |at, item| range(at).slice(rest(item).start, rest(item).end))
+    }
+
+    /// Whether `send` would write a first frame now. If not, `Credit`, `PayloadSent` or `SessionWritable` follows.
+    pub(crate) fn poll_ready(&mut self, link: LinkHandle) -> bool {
+        let is_free =
+            |state: &&Link| state.state == LinkState::Attached && state.sending.is_none() && state.credit_left() > 0;
+        self.links
+            .get(link)
+            .filter(is_free)
+            .map(|state| state.channel)
+            .is_some_and(|channel| self.room_or_wait(channel))
+    }
+
+    /// The unused credit of an outgoing link.
+    pub(crate) fn send_credit(&self, link: LinkHandle) -> u32 {
+        self.links.get(link).map_or(0, Link::credit_left)
+    }
+
+    pub(crate) fn link_unsettled(&self, link: LinkHandle) -> u32 {
+        self.links.get(link).map_or(0, |state| state.unsettled)
+    }
+
+    /// Whether the peer's window on the link's session is open.
+    pub(crate) fn has_send_window(&self, link: LinkHandle) -> bool {
+        let session = self.links.get(link).and_then(|state| self.sessions.get(usize::from(state.channel))?.as_ref());
+        session.is_some_and(|session| session.remote_incoming_window > 0)
     }
 
     /// `bytes`, `range`: the payload of an item, by its place and itself.
@@ -241,6 +301,7 @@ impl Engine {
         link: LinkHandle,
         (message_format, settled): (u32, bool),
         items: &[Arrived],
+        splice: Splice<'_>,
         bytes_of: impl Fn(usize, &Arrived) -> &'a [u8],
         range_of: impl Fn(usize, &Arrived) -> Range,
     ) -> bool {
@@ -253,9 +314,14 @@ impl Engine {
         let mut delivery_id = session.next_delivery_id;
         let output = &mut *self.output;
         for (at, item) in items.iter().enumerate() {
-            let bytes = item.bytes as usize;
+            let bytes = item.bytes as usize - splice.removed;
             let copied = if bytes < COPY_BYTES_MAX { bytes_of(at, item) } else { &[] };
-            heads.write(&mut output.bytes, delivery_id, bytes, copied);
+            if splice.inserted.is_empty() {
+                heads.write(&mut output.bytes, delivery_id, bytes, copied);
+            } else {
+                heads.write(&mut output.bytes, delivery_id, splice.inserted.len() + bytes, splice.inserted);
+                output.bytes.extend_from_slice(copied);
+            }
             if bytes >= COPY_BYTES_MAX {
                 output.push_range(range_of(at, item));
             }

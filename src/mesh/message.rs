@@ -7,6 +7,12 @@ use crate::outcome::State;
 
 #[derive(Debug)]
 pub(crate) enum Message {
+    Forwarding(super::Forwarding),
     /// From an address's owner: a sender's disposition for a delivery whose consumer has not sent one yet.
-    DisposeSent { port: Port, delivery: DeliveryId, state: Option<State>, settled: bool },
+    DisposeSent {
+        port: Port,
+        delivery: DeliveryId,
+        state: Option<State>,
+        settled: bool,
+    },
 }

@@ -6,12 +6,14 @@
 //! Driven by: each shard, through its own [`Post`].
 
 pub mod doorbell;
+mod forwarding;
 pub mod lane;
 mod message;
 pub mod parcel;
 
 /// The shard that owns an address: see there.
 pub use crate::routing::owner;
+pub(crate) use forwarding::{Forwarding, Outbound, Transmission};
 pub use lane::{Lanes, Post, Traffic};
 pub(crate) use message::Message;
 pub use parcel::{Note, Parcel};

@@ -7,6 +7,7 @@ use crate::routing::credit::{AddressCredit, ConsumerSlot, CreditSettings, Sender
 use crate::routing::delivery::List;
 use crate::routing::latency::Latency;
 use crate::routing::name::{Class, Name};
+use crate::routing::network::{Advertised, Remote, TransitCounters};
 use crate::routing::rate::Rate;
 use crate::routing::settings::{AddressAttributes, Treatment};
 use crate::routing::threshold::Depth;
@@ -44,6 +45,9 @@ pub struct Address {
     pub ingress_rate: Rate,
     pub egress_rate: Rate,
     pub latency: Latency,
+    pub(super) remote: Option<Box<Remote>>,
+    pub(super) advertised: Advertised,
+    pub(super) transit: TransitCounters,
 }
 
 /// Puts a link at a slot's place.
@@ -79,6 +83,9 @@ impl Address {
             ingress_rate: Rate::default(),
             egress_rate: Rate::default(),
             latency: Latency::default(),
+            remote: None,
+            advertised: Advertised::default(),
+            transit: TransitCounters::default(),
         }
     }
 
@@ -92,6 +99,13 @@ impl Address {
         let slot = self.credit.consumer_joined(capacity);
         place(&mut self.consumer_slots, slot.0, link);
         (slot, self.candidates.join(link))
+    }
+
+    /// Adds a hop whose window counts towards the senders' credit.
+    pub fn join_remote(&mut self, link: LinkId, capacity: u32) -> ConsumerSlot {
+        let slot = self.credit.remote_joined(capacity);
+        place(&mut self.consumer_slots, slot.0, link);
+        slot
     }
 
     pub fn sender_link(&self, slot: SenderSlot) -> Option<LinkId> {
@@ -118,7 +132,7 @@ impl Address {
     pub fn is_at_rest(&self) -> bool {
         let waits = self.treatment == Treatment::Multicast || !self.waiting.is_empty() && !self.candidates.is_empty();
         let is_timed = self.timer.is_some() && !self.timer_due;
-        !waits && self.drains == 0 && is_timed && self.credit.is_content()
+        !waits && !self.has_hops() && self.drains == 0 && is_timed && self.credit.is_content()
     }
 
     pub fn name(&self) -> Name<'_> {
@@ -127,6 +141,9 @@ impl Address {
 
     /// Nobody refers to it any more.
     pub fn is_unused(&self) -> bool {
-        self.senders.is_empty() && self.consumers.is_empty() && self.depth.messages() == 0
+        self.senders.is_empty()
+            && self.consumers.is_empty()
+            && self.depth.messages() == 0
+            && self.remote_routers().is_empty()
     }
 }

@@ -12,6 +12,7 @@ use crate::routing::delivery::{
     BUFFERED, COMPLETE, COUNTED, CREDIT, CUT, DEPTH, OPEN, OUT_SETTLED, OUT_WIRE, PRESETTLED, SENDING, SETTLED,
 };
 use crate::routing::name::{self, Class};
+use crate::routing::network::{is_control_address, is_subscriber_address, Envelope};
 use crate::routing::output::Output;
 use crate::routing::router::{Arrival, Router};
 use crate::routing::settings::Treatment;
@@ -61,7 +62,9 @@ impl Router {
         if link.sender().is_none_or(|sender| sender.ended) {
             return None;
         }
-        link.counters.arrived(arrival.settled);
+        let envelope = *link.sender()?.envelope();
+        let is_presettled = arrival.settled || envelope.is_presettled;
+        link.counters.arrived(is_presettled);
         let link_address = link.address;
         let sender = link.sender_mut()?;
         let mut is_dry = false;
@@ -74,7 +77,7 @@ impl Router {
         }
         let credit_slot = sender.slot;
         if !self.settings.sabotage.meets(Sabotage::Miscount, arrival.wire.delivery_id) {
-            self.totals.arrived(arrival.settled);
+            self.totals.arrived(is_presettled);
         }
 
         let slot = self.deliveries.insert(Kind::Single, Stage::Buffering, self.now);
@@ -89,7 +92,12 @@ impl Router {
         record.unreleased = bytes as u32;
         record.flags = CREDIT
             | if arrival.complete { COMPLETE } else { 0 }
-            | if arrival.settled { SETTLED | PRESETTLED } else { OPEN };
+            | if is_presettled { SETTLED | PRESETTLED } else { 0 }
+            | if arrival.settled { 0 } else { OPEN };
+        if let Some(path) = envelope.path {
+            self.network.set_path(slot, path);
+            self.network.transit.received += 1;
+        }
         let id = self.deliveries.id(slot);
         if is_dry {
             // It may have had less than its capacity, while memory was short.
@@ -99,27 +107,44 @@ impl Router {
         match (refused, link_address) {
             (Some(outcome), _) => self.turn_away(slot, outcome),
             (None, Some(address)) => self.enter(slot, address, credit_slot),
-            (None, None) => match self.resolve(arrival.to) {
-                Ok(address) => self.enter(slot, address, credit_slot),
+            (None, None) => match self.resolve(arrival.to, &envelope) {
+                Ok(id) => {
+                    if let Some(address) = self.addresses.get_mut(id) {
+                        address.transit.received += u64::from(envelope.path.is_some());
+                    }
+                    self.enter(slot, id, credit_slot)
+                }
                 Err(state) => self.turn_away(slot, state),
             },
         }
         self.deliveries.slot(id).map(|_| id)
     }
 
+    /// Returns the address for the next messages of an anonymous link, if it is in use on this shard.
+    #[inline]
+    pub(crate) fn destination(&mut self, link: LinkId, to: &str) -> Option<AddressId> {
+        let envelope = *self.links.get(link)?.sender()?.envelope();
+        self.resolve(Some(to), &envelope).ok()
+    }
+
     /// The address that a message names, where somebody uses it; else the outcome that it gets.
-    fn resolve(&self, to: Option<&str>) -> Result<AddressId, State> {
+    fn resolve(&mut self, to: Option<&str>, envelope: &Envelope) -> Result<AddressId, State> {
         let router_id = self.settings.router_id.as_str();
         let Some(name) = to.and_then(|to| name::parse(to, router_id)) else {
             return Err(settle::rejected("amqp:invalid-field", "the message names no address"));
         };
+        let name = name.with_phase(envelope.phase.unwrap_or(0));
+        if envelope.path.is_none() && is_subscriber_address(name) || to.is_some_and(|to| is_control_address(to, name)) {
+            return Err(settle::rejected("amqp:unauthorized-access", "only routers use this address"));
+        }
         if let Some(id) = self.table.find(name) {
+            self.prepare_hops(id, envelope.path);
             return Ok(id);
         }
         if is_events(name) {
             return Err(settle::rejected("amqp:unauthorized-access", "only the router sends to this address"));
         }
-        if name.class != Class::Mobile {
+        if name.class != Class::Mobile || envelope.path.is_some() {
             return Err(State::RELEASED);
         }
         let rule = self.settings.rules.find(name.rest).and_then(|attributes| attributes.treatment);
@@ -177,7 +202,10 @@ impl Router {
         let record = &self.deliveries[slot];
         let session = &mut self.connections.sessions[session_slot as usize];
         session.buffered_bytes += added;
-        let streams = record.bytes >= limits::STREAM_BYTES_MIN as u64 || session.buffered_bytes > BUFFERED_BYTES_MAX;
+        let sender = self.links.get(record.in_link).and_then(|link| link.sender());
+        let streams = sender.is_some_and(|sender| sender.envelope().is_stream)
+            || record.bytes >= limits::STREAM_BYTES_MIN as u64
+            || session.buffered_bytes > BUFFERED_BYTES_MAX;
         let waits = || record.bytes <= limits::REQUEST_BYTES_MAX as u64 && self.own_consumers(record.address) > 0;
         if record.is(COMPLETE) || streams && !waits() {
             self.unbuffer(slot);
@@ -223,6 +251,10 @@ impl Router {
     /// A delivery goes to the end of its address's FIFO.
     #[inline]
     fn wait(&mut self, slot: Slot, id: AddressId) {
+        if self.addresses.get(id).is_some_and(|address| address.has_hops() && !address.can_deliver(self.path_of(slot)))
+        {
+            return self.turn_away(slot, State::RELEASED);
+        }
         let below = self.packed_below(PACKED_BYTES_MAX);
         let Some(address) = self.addresses.get_mut(id) else { return };
         let record = &mut self.deliveries[slot];
@@ -244,11 +276,10 @@ impl Router {
 
     /// No consumer gets a delivery that is in no consumer's list: its sender hears why.
     pub(super) fn turn_away(&mut self, slot: Slot, state: State) {
-        if self.deliveries[slot].is(OPEN) {
-            self.tell_sender(slot, Some(state), true);
-        } else {
+        if !self.deliveries[slot].is(OPEN) || self.deliveries[slot].is(PRESETTLED) {
             self.count_dropped(slot);
         }
+        self.tell_sender(slot, Some(state), true);
         self.drop_rest(slot);
     }
 

@@ -72,24 +72,30 @@ const STEPS_A_WAKE: u64 = 8;
 impl Router {
     /// The next delivery of an address that a consumer takes, as the command that sends it.
     pub(super) fn assign_next(&mut self, id: AddressId) -> Option<Output> {
-        let address = self.addresses.get_mut(id)?;
+        if self.addresses.get(id)?.has_hops() {
+            self.end_retired_hops(id);
+            self.replenish_hops(id);
+        }
+        let address = self.addresses.get(id)?;
         let multicast = address.treatment == Treatment::Multicast;
         if !multicast && address.waiting.is_empty() {
             return None;
         }
         // The best candidate whose session takes deliveries. Others are set aside on the way, until it does.
-        let (link_id, link) = loop {
-            let link_id = address.candidates.best()?;
+        let by_path = !multicast && address.has_hops();
+        loop {
+            let address = self.addresses.get(id)?;
+            let (slot, link_id) =
+                if by_path { self.next_assignment(id)? } else { (address.waiting.head, address.candidates.best()?) };
             let link = self.links.get_mut(link_id)?;
             let session = &mut self.connections.sessions[link.session_slot as usize];
             if !session.blocked {
-                break (link_id, link);
+                let slot = if multicast { link.consumer()?.queue.head } else { slot };
+                return self.assign(id, link_id, slot);
             }
             session.parked.push(link_id);
-            park(address, link.consumer_mut()?);
-        };
-        let slot = if multicast { link.consumer()?.queue.head } else { address.waiting.head };
-        self.assign(id, link_id, slot)
+            park(self.addresses.get_mut(id)?, link.consumer_mut()?);
+        }
     }
 
     /// Assigns a waiting delivery or copy to a consumer that has room. Returns the command that sends it.
@@ -126,9 +132,14 @@ impl Router {
         }
         self.deliveries.push_back(By::Consumer, &mut consumer.unsettled, slot);
         let delivery = self.deliveries.id(slot);
-        consumer.took(address, 1, more && complete, self.now);
+        consumer.took(address, 1, more && (complete || consumer.is_hop), self.now);
         if !complete {
             self.deliveries[slot].set(SENDING);
+        }
+        if consumer.is_hop {
+            address.hop_took(link_id, 1);
+            self.network.transit.sent += 1;
+        } else if !complete {
             consumer.busy = Some(slot);
             consumer.blocked = true;
             address.credit.consumer_blocked(consumer.slot);
@@ -248,7 +259,7 @@ impl Router {
         let Some(slot) = self.deliveries.slot(polled.delivery) else { return };
         self.deliveries[slot].set(SENDING);
         if let Some(consumer) = self.links.get_mut(link_id).and_then(|link| link.consumer_mut()) {
-            consumer.busy = Some(slot);
+            consumer.busy = (!consumer.is_hop).then_some(slot);
             self.refresh(link_id);
         }
     }

@@ -3,13 +3,14 @@
 use crate::arena::Arena;
 use crate::ids::{AddressId, LinkId};
 use crate::limits;
-use crate::link::{Direction, Terminus};
+use crate::link::{Direction, Mode, Terminus};
 use crate::outcome::Fault;
 use crate::routing::address::Address;
 use crate::routing::counters::Counters;
 use crate::routing::credit::CreditSettings;
 use crate::routing::link::{Consumer, End, Link, Sender};
 use crate::routing::name::{self, Class, Name};
+use crate::routing::network::{fixed_attributes, is_control_address, is_subscriber_address};
 use crate::routing::own::own_handle;
 use crate::routing::rate::Rate;
 use crate::routing::router::{Attach, Attached, Router};
@@ -94,7 +95,13 @@ impl Router {
         address.timer_due = true;
         let list = match attach.direction {
             Direction::Incoming => {
-                link.end = End::Sender(Sender::new(address.join_sender(id, capacity)));
+                let mut sender = Sender::new(address.join_sender(id, capacity));
+                if let (Class::Router | Class::EdgeRouter, Terminus::Node { address, .. }) =
+                    (address.class, attach.terminus)
+                {
+                    sender.target = address.as_deref().map(Into::into);
+                }
+                link.end = End::Sender(sender);
                 &mut address.senders
             }
             Direction::Outgoing => {
@@ -106,6 +113,7 @@ impl Router {
         link.begin(now);
         link.address_position = list.len() as u32;
         list.push(id);
+        self.links_changed(address_id);
         self.push_work(address_id);
     }
 
@@ -129,6 +137,11 @@ impl Router {
         if text.is_some_and(|text| text.len() > limits::ADDRESS_BYTES_MAX) {
             return Err(Fault::link("amqp:invalid-field", "the address is too long"));
         }
+        if let Some(id) =
+            text.filter(|_| direction == Direction::Outgoing).and_then(|text| self.subscribe_remotely(text))
+        {
+            return Ok((Some(id), None));
+        }
         let router_id = self.settings.router_id.as_str();
         let name = text.and_then(|text| name::parse(text, router_id));
         match (direction, name) {
@@ -136,13 +149,18 @@ impl Router {
             (Direction::Outgoing, None) => {
                 Err(Fault::link("qd:no-route-to-dest", "no route to the destination node: it has no address"))
             }
+            (_, Some(name))
+                if is_subscriber_address(name) || text.is_some_and(|text| is_control_address(text, name)) =>
+            {
+                Err(Fault::link("amqp:unauthorized-access", "only routers use this address"))
+            }
             (Direction::Outgoing, Some(name)) if self.is_served(name) => {
                 Err(Fault::link("amqp:unauthorized-access", "only the router consumes from this address"))
             }
-            (Direction::Outgoing, Some(name)) if name.class != Class::Mobile => {
+            (Direction::Outgoing, Some(name)) if name.class != Class::Mobile && !is_events(name) => {
                 Err(Fault::link("amqp:not-found", "the address belongs to the router"))
             }
-            (Direction::Incoming, Some(name)) if !matches!(name.class, Class::Mobile | Class::Local) => {
+            (Direction::Incoming, Some(name)) if !self.is_routable(name.class) => {
                 Err(Fault::link("qd:no-route-to-dest", "no route to the destination node"))
             }
             (Direction::Outgoing, Some(name)) if is_events(name) => {
@@ -155,6 +173,14 @@ impl Router {
                 let id = find_or_make(&mut self.addresses, &mut self.table, &self.settings, &mut self.edges, name)?;
                 Ok((Some(id), None))
             }
+        }
+    }
+
+    fn is_routable(&self, class: Class) -> bool {
+        match class {
+            Class::Mobile | Class::Local => true,
+            Class::Router | Class::EdgeRouter => self.mode() != Mode::Standalone,
+            Class::Topological | Class::Area => false,
         }
     }
 
@@ -173,7 +199,7 @@ impl Router {
 
 /// Whether this is the address of threshold events.
 pub(super) fn is_events(name: Name<'_>) -> bool {
-    name.class == Class::Mobile && name.rest == name::EVENTS_ADDRESS
+    matches!(name.class, Class::Mobile | Class::Local) && name.rest == name::EVENTS_ADDRESS
 }
 
 fn find_or_make(
@@ -189,7 +215,7 @@ fn find_or_make(
     let attributes = match name.class {
         Class::Mobile => settings.rules.find(name.rest).cloned().unwrap_or_default(),
         // One consumer, and no rule is for it.
-        _ => AddressAttributes { treatment: Some(Treatment::Closest), ..AddressAttributes::default() },
+        class => fixed_attributes(class),
     };
     let treatment = attributes.treatment.unwrap_or(settings.default_treatment);
     if treatment == Treatment::Unavailable {

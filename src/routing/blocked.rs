@@ -92,7 +92,7 @@ impl Router {
         let step = self.watch.round.step(self.links.slots_len(), self.now);
         let (page, _) = self.links.page(step.start, step.end - step.start);
         let dry: Vec<(LinkId, Duration)> = page
-            .filter(|(_, link)| !link.is_own())
+            .filter(|(_, link)| !link.is_own() && !link.is_hop() && !link.is_unrouted())
             .filter_map(|(id, _)| Some((id, self.link_view(id)?)))
             .filter(|(_, view)| view.credit_available() == 0 && !view.is_ended())
             .map(|(id, view)| (id, view.zero_credit()))
@@ -116,7 +116,9 @@ impl Router {
     /// A delivery on this link is stuck.
     pub(super) fn notice_stuck(&mut self, link: LinkId) {
         let now = self.now;
-        let Some(told) = self.links.get_mut(link).filter(|link| !link.is_own()).map(|link| link.told_mut()) else {
+        let Some(told) =
+            self.links.get_mut(link).filter(|link| !link.is_own() && !link.is_hop()).map(|link| link.told_mut())
+        else {
             return;
         };
         if told.stuck.is_none_or(|at| now.since(at) >= STUCK_AGAIN) {

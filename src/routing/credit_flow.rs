@@ -67,6 +67,9 @@ impl Router {
         if address.gets_work() {
             self.work.push_back(address_id);
         }
+        if address.is_advertisement_stale() {
+            self.advertise(address_id);
+        }
     }
 
     /// A sender gave `returned` of its credit back without a delivery (more than it has: all), or answered a drain.
@@ -136,6 +139,7 @@ impl Router {
             return address.credit.excuse(slot);
         }
         address.credit.set_aside(slot);
+        link_id.into_iter().for_each(|link_id| self.settle_past(link_id));
         if let Some(link_id) = link_id.filter(|_| self.backlogs.skips_subscribers()) {
             self.set_aside(link_id);
         }

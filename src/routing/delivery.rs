@@ -216,6 +216,15 @@ impl Delivery {
         self.kind == Kind::Single && self.flags & (usual | SENDING | COUNTED | OUT_SETTLED) == usual
     }
 
+    /// Like [`Delivery::is_usual`], except that its sender may have sent it settled.
+    #[inline]
+    pub fn ends_with_settlement(&self) -> bool {
+        let sent = COMPLETE | CREDIT | PASSED;
+        self.kind == Kind::Single
+            && self.flags & (sent | SENDING | COUNTED | OUT_SETTLED) == sent
+            && self.is(OPEN | PRESETTLED)
+    }
+
     /// Takes a flag off; whether it was on.
     #[inline]
     pub fn take(&mut self, flag: u16) -> bool {
@@ -550,6 +559,11 @@ impl Deliveries {
             By::Sender => &mut record.by_sender,
             By::Consumer => &mut record.by_consumer,
         }
+    }
+
+    /// Returns the delivery in front of a waiting one.
+    pub fn previous_waiting(&self, slot: Slot) -> Option<DeliveryId> {
+        Some(self[slot].by_consumer.previous).filter(|previous| *previous != NONE).map(|previous| self.id(previous))
     }
 
     /// The record behind this one in its list, NONE at the end.

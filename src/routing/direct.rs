@@ -9,11 +9,12 @@
 //! many it takes whole. What isn't usual changes nothing here: what has to wait does so by runs as well (`waiting`); the way
 //! of the rest is `delivery` and `receiver_disposition`.
 
-use crate::ids::{LinkId, Port, SessionNumber};
+use crate::ids::{AddressId, ConnectionId, LinkId, Port, SessionNumber};
 use crate::outcome::StateKind;
 use crate::routing::address::Address;
-use crate::routing::delivery::{Stage, DEPTH};
+use crate::routing::delivery::{Stage, DEPTH, OPEN, PRESETTLED, SETTLED};
 use crate::routing::link::End;
+use crate::routing::network::Label;
 use crate::routing::router::Router;
 use crate::routing::settings::Treatment;
 use crate::run::{Arrived, Settled};
@@ -34,6 +35,14 @@ pub struct Passed {
     /// Their consumer's.
     pub port: Port,
     pub count: usize,
+}
+
+/// The consumer that a batch is offered to.
+#[derive(Clone, Copy)]
+pub(crate) struct Outlet<'a> {
+    pub port: Port,
+    /// Present if the consumer is a hop.
+    pub label: Option<Label<'a>>,
 }
 
 /// Whom to tell of deliveries that were settled.
@@ -58,23 +67,44 @@ impl Router {
         now: Time,
         takes: impl FnOnce(Port, &[Arrived]) -> usize,
     ) -> Option<Passed> {
+        let address = self.links.get(inlet.link)?.address?;
+        self.pass_to(inlet, address, items, now, |outlet, items| {
+            outlet.label.map_or_else(|| takes(outlet.port, items), |_| 0)
+        })
+        .map(|(passed, _)| passed)
+    }
+
+    /// Like [`Router::pass`], also from anonymous links and to hops. Also returns whether the batch goes out settled. If it
+    /// does and it arrived unsettled, the caller settles it.
+    #[inline]
+    pub(crate) fn pass_to(
+        &mut self,
+        inlet: &Inlet,
+        address_id: AddressId,
+        items: &mut [Arrived],
+        now: Time,
+        takes: impl FnOnce(Outlet<'_>, &[Arrived]) -> usize,
+    ) -> Option<(Passed, bool)> {
         self.begin(now);
         if !self.outputs.is_empty() {
             // Something is to be said first.
             return None;
         }
-        let settled = inlet.settled;
-        let address_id = self.links.get(inlet.link)?.address?;
+        let envelope = self.links.get(inlet.link)?.sender()?.envelope();
+        let (settled, path) = (inlet.settled || envelope.is_presettled, envelope.path);
         let address = self.addresses.get_mut(address_id)?;
         if !address.waiting.is_empty() || address.treatment == Treatment::Multicast {
             return None;
         }
         // What goes settled is outstanding nowhere, so it can't even out anything.
-        let (out_link, turns) = address.candidates.best_run(if settled { 1 } else { items.len() as u32 })?;
+        let (out_link, turns) = address.choose(&self.links, path, if settled { 1 } else { items.len() as u32 })?;
         let (link, out) = self.links.get2_mut(inlet.link, out_link)?;
         let goes_settled = out.sender_settle_mode.settles(settled);
         // Of what goes to the router itself each is answered, so each has a record.
-        if goes_settled != settled || out.is_own() || self.connections.sessions[out.session_slot as usize].blocked {
+        if goes_settled != settled && !out.is_hop()
+            || out.is_own()
+            || self.connections.sessions[out.session_slot as usize].blocked
+        {
             return None;
         }
         let port = out.port;
@@ -82,7 +112,8 @@ impl Router {
         // The address's credit hears of room that it doesn't know of in between.
         let most = turns.min(consumer.room()).min(consumer.told_room.max(1)) as usize;
         let most = most.min(items.len());
-        let count = if sender.ended { 0 } else { takes(port, &items[..most]) };
+        let label = consumer.is_hop.then(|| address.label(sender, settled && !goes_settled));
+        let count = if sender.ended { 0 } else { takes(Outlet { port, label }, &items[..most]) };
         debug_assert!(count <= most);
         if count == 0 {
             return None;
@@ -93,10 +124,19 @@ impl Router {
         }
         address.counters.egress += u64::from(count);
         self.totals.egress += u64::from(count);
-        address.credit.consumer_assigned_run(consumer.slot, count, settled);
+        address.credit.consumer_assigned_run(consumer.slot, count, goes_settled);
+        if consumer.is_hop {
+            address.hop_took(out_link, count);
+            self.network.transit.sent += u64::from(count);
+        }
+        if let Some(fixed) = &mut sender.fixed {
+            fixed.returned(count);
+            address.transit.received += path.map_or(0, |_| u64::from(count));
+            self.network.transit.received += path.map_or(0, |_| u64::from(count));
+        }
         consumer.took(address, count, true, self.now);
         address.credit.passed(sender.slot, count, self.now);
-        if settled {
+        if goes_settled {
             // They are over.
             address.candidates.settled(consumer.candidate, count);
             address.credit.settled_run(sender.slot, count);
@@ -106,13 +146,23 @@ impl Router {
         } else {
             let lists = (&mut sender.deliveries, &mut consumer.unsettled);
             let bytes = self.deliveries.insert_run(inlet, (out_link, address_id), items, lists, self.now);
+            if settled {
+                for item in items.iter() {
+                    let record = &mut self.deliveries[item.delivery.index];
+                    record.set(SETTLED | PRESETTLED);
+                    record.clear(if inlet.settled { OPEN } else { 0 });
+                }
+            }
             let Address { depth, rest, .. } = &mut *address;
             depth.added_run(sizes(items), bytes, |edge| self.edges.raise(rest.clone(), edge));
         }
         if address.gets_work() {
             self.work.push_back(address_id);
         }
-        Some(Passed { port, count: items.len() })
+        if sender.fixed.is_some() {
+            self.mark_dirty(inlet.link);
+        }
+        Some((Passed { port, count: items.len() }, goes_settled))
     }
 
     /// Consumers settled these deliveries, each named once. The first of them end at once, as far as they are usual and went from one
@@ -127,6 +177,7 @@ impl Router {
         let (count, bytes) = self.match_run(items);
         let items = &items[..count];
         let record = &self.deliveries[items.first()?.delivery.index];
+        let is_awaited = record.is(OPEN);
         let (in_link, address_id, session) = (record.in_link, record.address, record.in_wire.session);
         let (link, out) = self.links.get2_mut(in_link, record.out_link)?;
         let address = self.addresses.get_mut(address_id)?;
@@ -148,9 +199,14 @@ impl Router {
         if address.gets_work() {
             self.work.push_back(address_id);
         }
-        let port = link.port;
+        // The router itself stands in for a sender that does not wait.
+        let port = if is_awaited { link.port } else { Port { connection: ConnectionId::ROUTER, ..link.port } };
+        let is_hop = consumer.is_hop;
         if sender.ended && sender.deliveries.is_empty() {
             self.free_link(in_link);
+        }
+        if is_hop {
+            self.replenish_hops(address_id);
         }
         Some(Told { port, session, count: items.len() })
     }
@@ -163,8 +219,8 @@ impl Router {
         for item in items {
             let Some(slot) = self.deliveries.slot(item.delivery) else { break };
             let record = &self.deliveries[slot];
-            let its = (record.in_link, record.out_link);
-            if *links.get_or_insert(its) != its || !record.is_usual() || record.stage != Stage::Assigned {
+            let its = (record.in_link, record.out_link, record.is(OPEN));
+            if *links.get_or_insert(its) != its || !record.ends_with_settlement() || record.stage != Stage::Assigned {
                 break;
             }
             debug_assert!(record.unreleased == 0 && record.is(DEPTH));

@@ -28,6 +28,7 @@ impl Router {
         for (id, link) in self.links.iter() {
             match &link.end {
                 End::Sender(sender) => self.check_sender(id, link, sender, &mut listed)?,
+                End::Consumer(_) if link.is_unrouted() => {}
                 End::Consumer(consumer) => self.check_consumer(id, link, consumer)?,
             }
         }
@@ -99,7 +100,10 @@ impl Router {
         for slot in unsettled {
             let record = &self.deliveries[slot];
             hold!(record.out_link == id && record.stage == Stage::Assigned, "delivery {slot} isn't {id:?}'s");
-            hold!(record.is(SENDING) == (consumer.busy == Some(slot)), "delivery {slot} occupies {id:?}, or not");
+            hold!(
+                consumer.is_hop || record.is(SENDING) == (consumer.busy == Some(slot)),
+                "delivery {slot} occupies {id:?}, or not"
+            );
         }
         let queue: Vec<Slot> = self.deliveries.list(By::Consumer, &consumer.queue).collect();
         hold!(queue.len() == consumer.queue.len as usize, "{id:?}: queue miscounted");
@@ -115,6 +119,9 @@ impl Router {
         let has_use = address.treatment != Treatment::Multicast || !queue.is_empty();
         let can = has_use && consumer.room() > 0 && consumer.busy.is_none() && !consumer.parked;
         hold!(can == consumer.ready, "{id:?}: a candidate, or not");
+        if consumer.is_hop {
+            return Ok(());
+        }
         let session = &self.connections.sessions[link.session_slot as usize];
         hold!(consumer.parked == session.parked.contains(&id), "{id:?}: parked, or not");
         // Whatever could move has moved.
@@ -140,6 +147,8 @@ impl Router {
         for slot in &waiting {
             let record = &self.deliveries[*slot];
             hold!(record.address == id && record.stage == Stage::Waiting, "delivery {slot} doesn't wait here");
+            hold!(address.can_deliver(self.path_of(*slot)), "delivery {slot} has nowhere to go");
+            hold!(address.choose(&self.links, self.path_of(*slot), 1).is_none(), "delivery {slot} could go, and waits");
         }
         hold!(waiting.is_empty() || !address.consumers.is_empty(), "{}: waiting for nobody", address.rest);
         let draining = address.consumers.iter().filter_map(|id| self.links.get(*id)?.consumer()).filter(|c| c.drain);

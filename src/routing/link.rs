@@ -8,6 +8,7 @@ use crate::routing::connection::SessionSlot;
 use crate::routing::counters::Counters;
 use crate::routing::credit::{ConsumerSlot, FixedCredit, SenderSlot};
 use crate::routing::delivery::{List, Slot};
+use crate::routing::network::Envelope;
 use crate::routing::rate::Rate;
 use crate::routing::treatment::Candidate;
 use crate::time::Time;
@@ -54,6 +55,10 @@ pub struct Sender {
     pub slot: SenderSlot,
     /// An anonymous sender's credit.
     pub fixed: Option<FixedCredit>,
+    /// The envelope of the deliveries that arrive now.
+    pub(super) envelope: Option<Box<Envelope>>,
+    /// The link's full target, if its address is only the router that the target is on.
+    pub target: Option<Box<str>>,
     pub(super) charging: Charging,
     pub activity: Activity,
     /// In the list of anonymous senders whose credit is to be looked at.
@@ -92,6 +97,8 @@ pub struct Consumer {
     pub blocked: bool,
     /// It can take a delivery, and its address's candidates know.
     pub ready: bool,
+    /// It stands for a neighbor. It is never `busy`, and it is `parked` by itself and not by a session.
+    pub is_hop: bool,
 }
 
 impl Sender {
@@ -101,11 +108,19 @@ impl Sender {
             deliveries: List::EMPTY,
             slot,
             fixed: None,
+            envelope: None,
+            target: None,
             charging: Charging::Never,
             activity: Activity::default(),
             dirty: false,
             ended: false,
         }
+    }
+
+    #[inline]
+    pub(super) fn envelope(&self) -> &Envelope {
+        const NONE: Envelope = Envelope { path: None, phase: None, is_presettled: false, is_stream: false };
+        self.envelope.as_deref().unwrap_or(&NONE)
     }
 
     pub fn anonymous(capacity: u32) -> Sender {
@@ -137,6 +152,7 @@ impl Consumer {
             parked: false,
             blocked: false,
             ready: false,
+            is_hop: false,
         }
     }
 
@@ -153,6 +169,16 @@ impl Consumer {
 }
 
 impl Link {
+    #[inline]
+    pub fn is_hop(&self) -> bool {
+        self.consumer().is_some_and(|consumer| consumer.is_hop)
+    }
+
+    /// Dispatch operates it without routing.
+    pub fn is_unrouted(&self) -> bool {
+        self.address.is_none() && self.consumer().is_some()
+    }
+
     /// The router's own.
     pub fn is_own(&self) -> bool {
         self.port.connection == ConnectionId::ROUTER

@@ -60,6 +60,7 @@ impl Router {
             End::Sender(_) => {
                 self.leave_address(link_id, Direction::Incoming);
                 self.end_sender(link_id);
+                address.into_iter().for_each(|id| self.links_changed(id));
             }
             End::Consumer(_) => {
                 self.leave_address(link_id, Direction::Outgoing);
@@ -91,6 +92,7 @@ impl Router {
     pub(super) fn remove_address(&mut self, id: AddressId) {
         if let Some(mut address) = self.addresses.remove(id) {
             self.table.remove(address.name());
+            self.withdraw(id, &mut address);
             address.depth.gone(|edge| self.edges.raise(address.rest.clone(), edge));
             address.latency.flush(self.now, &mut self.spread);
         }
@@ -178,6 +180,7 @@ impl Router {
             address.credit.consumer_left(consumer.slot);
             self.push_work(id);
         }
+        self.links_changed(id);
         self.release_waiting(id);
     }
 
@@ -187,7 +190,7 @@ impl Router {
         let (address, session) = (link.address, link.session_slot);
         let Some(consumer) = link.consumer_mut() else { return };
         consumer.limit = consumer.assigned;
-        let (candidate, parked) = (consumer.candidate, consumer.parked);
+        let (candidate, parked) = (consumer.candidate, consumer.parked && !consumer.is_hop);
         let drains = std::mem::take(&mut consumer.drain);
         consumer.drained_due = false;
         let ready = std::mem::take(&mut consumer.ready);

@@ -34,6 +34,7 @@ impl Router {
     pub(super) fn fan_out(&mut self, message: Slot) {
         let id = self.deliveries[message].address;
         let mut is_packed = false;
+        let path = self.path_of(message);
         let consumers = self.addresses.get(id).map_or(0, |address| address.consumers.len());
         self.steps += STEPS_A_COPY * consumers as u64;
         let record = &mut self.deliveries[message];
@@ -47,6 +48,10 @@ impl Router {
             let Some(link) = self.links.get_mut(link_id) else { continue };
             let Some(consumer) = link.consumer() else { continue };
             let Some(address) = self.addresses.get_mut(id) else { break };
+            if consumer.is_hop && !address.hop_accepts(link_id, path) {
+                address.credit.consumer_missed(consumer.slot);
+                continue;
+            }
             if self.backlogs.skips_subscribers() && !address.credit.is_active(consumer.slot) {
                 self.count_missed(link_id, message);
                 continue;
@@ -65,6 +70,8 @@ impl Router {
         if self.deliveries[message].copies.is_empty() {
             // Nobody takes it: the sender may try again, or nobody minds.
             self.turn_away(message, State::RELEASED);
+        } else {
+            self.settle_past_stalled(message);
         }
     }
 
@@ -302,6 +309,37 @@ impl Router {
         }
         if copies.is_empty() {
             self.message_concluded(message);
+        } else {
+            self.settle_past_stalled(message);
+        }
+    }
+
+    /// Settles a pre-settled message with the previous router once only stalled subscribers lack it. Otherwise they
+    /// would close the ingress router's window for all other subscribers.
+    #[inline]
+    fn settle_past_stalled(&mut self, message: Slot) {
+        let record = &self.deliveries[message];
+        if record.flags & (OPEN | PRESETTLED | COMPLETE) != OPEN | PRESETTLED | COMPLETE {
+            return;
+        }
+        let Some(address) = self.addresses.get(record.address) else { return };
+        let is_stalled = |copy: Slot| {
+            let consumer = self.links.get(self.deliveries[copy].out_link).and_then(|link| link.consumer());
+            consumer.is_some_and(|consumer| !address.credit.is_active(consumer.slot))
+        };
+        if self.deliveries.list(By::Sender, &record.copies).all(is_stalled) {
+            self.tell_sender(message, None, true);
+        }
+    }
+
+    /// Call it when a subscriber has stalled.
+    pub(super) fn settle_past(&mut self, link_id: LinkId) {
+        let consumer = self.links.get(link_id).and_then(|link| link.consumer());
+        let mut copy =
+            consumer.filter(|_| self.network.transit.received > 0).map_or(NONE, |consumer| consumer.queue.head);
+        while copy != NONE {
+            self.settle_past_stalled(self.deliveries[copy].parent());
+            copy = self.deliveries.next(By::Consumer, copy);
         }
     }
 

@@ -143,7 +143,7 @@ pub fn owner(rest: &str, shards: u16) -> ShardId {
 /// name (the router's management, threshold events).
 pub fn owner_of(text: &str, router_id: &str, shards: u16) -> Option<ShardId> {
     let name = parse(text, router_id)?;
-    let everywhere = name.rest == MANAGEMENT || name.class == Class::Mobile && name.rest == EVENTS_ADDRESS;
+    let everywhere = name.rest == MANAGEMENT || name.rest == EVENTS_ADDRESS;
     let routed = matches!(name.class, Class::Mobile | Class::Local | Class::EdgeRouter)
         && !everywhere
         && text.len() <= limits::ADDRESS_BYTES_MAX;
@@ -171,7 +171,7 @@ impl TemporaryNames {
     }
 
     /// Puts something behind `prefix` that makes an address of this shard's with the name `rest` of it.
-    fn own(&mut self, prefix: &str, rest: &str) -> String {
+    pub fn own(&mut self, prefix: &str, rest: &str) -> String {
         loop {
             let mut name = rest.to_owned();
             self.random(&mut name);
@@ -180,6 +180,11 @@ impl TemporaryNames {
                 return format!("{prefix}{name}");
             }
         }
+    }
+
+    /// Whether this shard owns the addresses with this name.
+    pub fn owns(&self, rest: &str) -> bool {
+        self.shards == 1 || owner(rest, self.shards) == self.shard
     }
 
     fn random(&mut self, into: &mut String) {

@@ -96,6 +96,7 @@ pub struct Router {
     pub(super) payer: Option<ConnectionId>,
     pub(super) packer: Packer,
     pub(super) backlogs: Backlogs,
+    pub(super) network: super::network::Network,
     pub(super) totals: Counters,
     /// Times to settle, of all addresses.
     pub(super) spread: Spread,
@@ -151,6 +152,7 @@ impl Router {
             addresses: Arena::new(),
             links: Arena::new(),
             connections: Connections::default(),
+            network: Default::default(),
             totals: Counters::default(),
             spread: Spread::default(),
             looking: Round::new(LOOKING, now),
@@ -190,6 +192,11 @@ impl Router {
     #[inline]
     pub fn is_anonymous(&self, link: LinkId) -> bool {
         self.links.get(link).is_some_and(|link| link.address.is_none())
+    }
+
+    #[inline]
+    pub(crate) fn link_address(&self, link: LinkId) -> Option<AddressId> {
+        self.links.get(link)?.address
     }
 
     /// Where a link is.

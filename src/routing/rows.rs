@@ -173,7 +173,10 @@ impl Router {
             address.latency.flush(self.now, &mut self.spread);
             let latency = address.latency.summary();
             let in_process = self.own_consumers(id);
-            Some(AddressRow { in_process, ..AddressRow::new(id, &self.address_view(id)?, latency) })
+            let mut row = AddressRow { in_process, ..AddressRow::new(id, &self.address_view(id)?, latency) };
+            self.addresses.get(id)?.transit.subtract_from(&mut row.counters);
+            row.credit.remote_in_links = self.remote_senders(&row.key);
+            Some(row)
         };
         (ids.into_iter().filter_map(row).collect(), next)
     }

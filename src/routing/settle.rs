@@ -80,8 +80,9 @@ impl Router {
             self.settle_consumer_side(slot);
         } else if !outcome {
             self.tell_sender(slot, state, false);
-        } else if !record.is(OPEN) {
+        } else if !record.is(OPEN) || record.is(PRESETTLED) {
             // The sender has settled already, or is gone: there is nothing to wait for.
+            self.tell_sender(slot, None, true);
             self.tell_consumer(slot, None, true);
         } else {
             self.tell_sender(slot, state, false);
@@ -159,9 +160,10 @@ impl Router {
 
     /// As `end_whole`, for a delivery that its consumer wanted settled: the router itself says that it was accepted.
     pub(super) fn end_accepted(&mut self, slot: Slot) {
-        let outcome = if self.deliveries[slot].is(OPEN) { StateKind::Accepted } else { StateKind::Other };
+        let is_accepted = self.deliveries[slot].flags & (OPEN | PRESETTLED) == OPEN;
+        let outcome = if is_accepted { StateKind::Accepted } else { StateKind::Other };
         if let Some((port, wire)) = self.end_whole(slot, outcome) {
-            let state = Some(State::ACCEPTED);
+            let state = is_accepted.then_some(State::ACCEPTED);
             self.outputs.push_back(Output::DisposeIncoming { port, wire, state, settled: true });
         }
     }
@@ -242,6 +244,8 @@ impl Router {
         if !self.deliveries[slot].is(OPEN) {
             return;
         }
+        // Of a pre-settled message, the previous router only waits to hear that it is done.
+        let state = state.filter(|_| !self.deliveries[slot].is(PRESETTLED));
         if is_outcome(&state) {
             self.count_outcome(slot, &state);
         }

@@ -32,7 +32,7 @@ impl Router {
 
     /// Attached links of peers.
     pub fn peer_links_len(&self) -> usize {
-        self.connections.links_len()
+        self.connections.links_len() - self.network.hops_len()
     }
 
     pub fn link_view(&self, id: LinkId) -> Option<LinkView<'_>> {
@@ -80,7 +80,7 @@ impl<'a> AddressView<'a> {
         self.address.senders.len()
     }
     pub fn consumers(&self) -> usize {
-        self.address.consumers.len()
+        self.address.local_consumers()
     }
     /// What the configuration says of it.
     pub fn attributes(&self) -> &'a AddressAttributes {
@@ -185,7 +185,7 @@ impl<'a> LinkView<'a> {
     }
     /// How long it has had no credit; zero where it has some.
     pub fn zero_credit(&self) -> Duration {
-        if self.credit_available() > 0 || self.is_ended() {
+        if self.credit_available() > 0 || self.is_ended() || self.link.is_unrouted() {
             return Duration::ZERO;
         }
         let own = self.link.activity().dry_since;

@@ -15,6 +15,8 @@ pub const STREAM: &str = "x-opt-qd.stream";
 pub const TO: &str = "x-opt-qd.to";
 pub const INGRESS: &str = "x-opt-qd.ingress";
 pub const TRACE: &str = "x-opt-qd.trace";
+/// Between Ringway routers: the client sent the message pre-settled.
+const PRESETTLED: &str = "x-opt-qd.presettled";
 /// Of older routers; it means nothing any more.
 const CLASS: &str = "x-opt-qd.class";
 
@@ -137,18 +139,20 @@ impl<'a> Iterator for Entries<'a> {
 
 /// A router's key, without what they all begin with.
 fn router_key(key: &[u8]) -> Option<&str> {
-    let text = match key {
-        [code::SYMBOL8, _, text @ ..] | [code::SYMBOL32, _, _, _, _, text @ ..] => std::str::from_utf8(text).ok()?,
-        _ => return None,
-    };
-    let is_routers = [PHASE, STREAM, TO, INGRESS, TRACE, CLASS, PREFIX].contains(&text);
-    text.strip_prefix(PREFIX).filter(|_| is_routers)
+    let ([code::SYMBOL8, _, text @ ..] | [code::SYMBOL32, _, _, _, _, text @ ..]) = key else { return None };
+    let known = [TO, INGRESS, TRACE, PHASE, STREAM, PRESETTLED, CLASS, PREFIX];
+    known.into_iter().find(|known| known.as_bytes() == text).map(|known| &known[PREFIX.len()..])
 }
 
 impl<'a> RouterAnnotations<'a> {
     /// Reads a section's value, and what is wrong with it. `ignored`: whether there are any, but not what they say.
     pub fn read(section: &'a [u8], ignored: bool) -> Result<RouterAnnotations<'a>, &'static str> {
-        let mut found = RouterAnnotations::default();
+        Self::read_marked(section, ignored).map(|(found, _)| found)
+    }
+
+    /// Like [`Self::read`]. Also returns whether the message is marked as pre-settled.
+    pub(crate) fn read_marked(section: &'a [u8], ignored: bool) -> Result<(RouterAnnotations<'a>, bool), &'static str> {
+        let (mut found, mut is_presettled) = (RouterAnnotations::default(), false);
         for entry in Entries::new(section)? {
             let (key, raw) = entry?;
             let Some(key) = router_key(key) else { continue };
@@ -162,6 +166,7 @@ impl<'a> RouterAnnotations<'a> {
                 _ => Err(wrong),
             };
             match key {
+                "presettled" => is_presettled = true,
                 "phase" => found.phase = Some(raw),
                 "stream" => found.stream = Some(raw),
                 "to" => found.to = text("to-override not a valid string type")?,
@@ -176,13 +181,18 @@ impl<'a> RouterAnnotations<'a> {
                 _ => {}
             }
         }
-        Ok(found)
+        Ok((found, is_presettled))
     }
 
     /// Writes a section: the entries of `section` (a section's value, or nothing) that aren't a router's, then these.
     /// `router` passes the message on, so it is behind the others in the trace, and the ingress where there is none.
     /// Nothing at all to say: nothing is written.
     pub fn write(&self, section: &[u8], router: Option<&str>, out: &mut Vec<u8>) {
+        self.write_marked(section, router, false, out);
+    }
+
+    /// Like [`Self::write`]. Can also mark the message as pre-settled.
+    pub(crate) fn write_marked(&self, section: &[u8], router: Option<&str>, is_presettled: bool, out: &mut Vec<u8>) {
         let start = out.len();
         encode::descriptor(out, descriptor::MESSAGE_ANNOTATIONS);
         let map = encode::begin(out);
@@ -194,7 +204,9 @@ impl<'a> RouterAnnotations<'a> {
                 entries += 1;
             }
         }
-        for (key, value) in [(PHASE, self.phase), (STREAM, self.stream)] {
+        for (key, value) in
+            [(PRESETTLED, is_presettled.then_some(&[code::TRUE][..])), (PHASE, self.phase), (STREAM, self.stream)]
+        {
             if let Some(value) = value {
                 encode::symbol(out, key);
                 out.extend_from_slice(value);

@@ -270,7 +270,7 @@ pub fn needed(message: &Payload) -> usize {
 
 /// The usual case: sections and properties up to `to` in one piece and in their usual encodings. None for any other, and
 /// for what is wrong.
-fn quick_to(mut bytes: &[u8]) -> Option<&[u8]> {
+pub(crate) fn quick_to(mut bytes: &[u8]) -> Option<&[u8]> {
     loop {
         let [code::DESCRIBED, code::SMALL_ULONG, section, ref value @ ..] = *bytes else { return None };
         match section as u64 {

@@ -21,6 +21,7 @@ mod fields;
 pub mod frame;
 pub mod message;
 pub mod performative;
+pub(crate) mod preamble;
 mod quick;
 pub mod sasl;
 mod spare;

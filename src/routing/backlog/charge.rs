@@ -22,6 +22,15 @@ impl Delivery {
     }
 }
 
+impl Backlog {
+    /// Takes out one delivery of a batch. Call [`Router::schedule_charging`] after the batch.
+    #[inline]
+    pub fn remove(&mut self, bytes: u64) {
+        self.messages -= 1;
+        self.bytes -= bytes;
+    }
+}
+
 impl Router {
     /// Call after a delivery or copy was appended to its destination's queue.
     #[inline]
@@ -55,7 +64,7 @@ impl Router {
         self.links.get(message.in_link).and_then(Link::sender).map_or(Charging::Never, |sender| sender.charging)
     }
 
-    pub(super) fn schedule_charging(&mut self, destination: Destination) {
+    pub(in crate::routing) fn schedule_charging(&mut self, destination: Destination) {
         let Some((_, backlog)) = self.queue_of(destination) else { return };
         if backlog.is_open && !std::mem::replace(&mut backlog.is_pending, true) {
             self.backlogs.pending.push(destination);
@@ -186,8 +195,7 @@ impl Router {
             fixed.resume_waiting();
         }
         if let Some((_, backlog)) = self.queue_of(destination) {
-            backlog.messages -= 1;
-            backlog.bytes -= bytes;
+            backlog.remove(bytes);
         }
         self.schedule_charging(destination);
     }

@@ -156,7 +156,7 @@ impl Anycast {
     #[inline]
     pub(super) fn update(&mut self, slot: u32, change: impl FnOnce(&mut Consumer)) -> bool {
         let Some(consumer) = self.consumers.get_mut(slot as usize) else {
-            debug_assert!(false, "unknown consumer");
+            debug_assert!(slot == super::ConsumerSlot::NONE.0, "unknown consumer");
             return false;
         };
         let (room, high, had_left) = (consumer.counted_room(), consumer.high(), consumer.left);
@@ -181,7 +181,7 @@ impl Anycast {
     #[inline]
     pub(super) fn assigned(&mut self, slot: u32, count: u32, settled: bool) {
         let Some(consumer) = self.consumers.get_mut(slot as usize) else {
-            debug_assert!(false, "unknown consumer");
+            debug_assert!(slot == super::ConsumerSlot::NONE.0, "unknown consumer");
             return;
         };
         // Beyond the bound that a window counts to, the room stays the same.
@@ -193,7 +193,7 @@ impl Anycast {
     #[inline]
     pub(super) fn settled(&mut self, slot: u32, count: u32) {
         let Some(consumer) = self.consumers.get_mut(slot as usize) else {
-            debug_assert!(false, "unknown consumer");
+            debug_assert!(slot == super::ConsumerSlot::NONE.0, "unknown consumer");
             return;
         };
         consumer.settled(count);

@@ -51,6 +51,13 @@ impl FixedCredit {
         self.waiting = self.waiting.saturating_add(1);
     }
 
+    /// Several deliveries came in.
+    #[inline]
+    pub(crate) fn arrived_run(&mut self, count: u32) {
+        self.unused = self.unused.saturating_sub(count);
+        self.waiting = self.waiting.saturating_add(count);
+    }
+
     /// A delivery came in, and went to another shard, where it waits.
     pub fn forwarded(&mut self) {
         self.unused = self.unused.saturating_sub(1);

@@ -60,6 +60,11 @@ impl SenderSlot {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub struct ConsumerSlot(pub u32);
 
+impl ConsumerSlot {
+    /// A hop that carries only transit traffic, which has no effect on local senders' credit.
+    pub(super) const NONE: ConsumerSlot = ConsumerSlot(u32::MAX);
+}
+
 /// What an address's credit is told at its start.
 #[derive(Clone, Copy, Debug)]
 pub struct CreditSettings {
@@ -383,7 +388,7 @@ impl AddressCredit {
     /// A draining consumer whose credit is used up needs no more.
     #[inline(never)]
     fn end_drain_if_used(&mut self, consumer: ConsumerSlot) {
-        let draining = self.drains.list_of(consumer.0) == Some(DRAINING);
+        let draining = consumer != ConsumerSlot::NONE && self.drains.list_of(consumer.0) == Some(DRAINING);
         if draining && self.consumer(consumer).is_some_and(|one| !one.blocked && one.room() == 0) {
             self.end_drain(consumer.0);
             self.drains.push(DRAINED, consumer.0);
@@ -495,6 +500,9 @@ impl AddressCredit {
 
     /// A drain is over, or its consumer changed its mind.
     fn end_drain(&mut self, slot: u32) {
+        if slot == ConsumerSlot::NONE.0 {
+            return;
+        }
         self.drains.remove(slot);
         if self.drains.length(DRAINING) == 0 && self.attached() > 0 {
             self.senders.cancel_asks();
@@ -707,6 +715,9 @@ impl AddressCredit {
     /// Whether deliveries go to this consumer: for anycast while it has room, for multicast unless it is set
     /// aside or never gave credit.
     pub fn is_active(&self, consumer: ConsumerSlot) -> bool {
+        if consumer == ConsumerSlot::NONE {
+            return true;
+        }
         match &self.consumers {
             Consumers::Anycast(anycast) => anycast.get(consumer.0).is_some_and(|one| one.room() > 0),
             Consumers::Multicast(multicast) => multicast.is_active(consumer.0),

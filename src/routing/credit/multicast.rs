@@ -106,7 +106,7 @@ impl Multicast {
     /// Changes one and keeps its place.
     fn change(&mut self, slot: u32, now: Time, change: impl FnOnce(&mut Member)) {
         let Some(member) = self.members.get_mut(slot as usize) else {
-            debug_assert!(false, "unknown consumer");
+            debug_assert!(slot == super::ConsumerSlot::NONE.0, "unknown consumer");
             return;
         };
         let (was_active, end, high, had_left) =

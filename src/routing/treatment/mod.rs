@@ -17,6 +17,11 @@ use balanced::{Balanced, Choice, LocalSlot, Origin};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Candidate(u32);
 
+impl Candidate {
+    /// A hop of an anycast address. Whether it is eligible depends on the message, so `network` chooses it.
+    pub(super) const NONE: Candidate = Candidate(u32::MAX);
+}
+
 /// The one list of a rotation.
 const RING: usize = 0;
 
@@ -65,6 +70,9 @@ impl Candidates {
 
     /// It is gone. It had no room at the last.
     pub fn leave(&mut self, candidate: Candidate) {
+        if candidate == Candidate::NONE {
+            return;
+        }
         match &mut self.order {
             Order::Rotation { free, .. } => free.push(candidate.0),
             Order::Balanced(balanced) => balanced.local_left(LocalSlot(candidate.0)),
@@ -74,6 +82,9 @@ impl Candidates {
     /// Whether it can take a delivery. To be called when that changes.
     #[inline]
     pub fn set_room(&mut self, candidate: Candidate, room: bool) {
+        if candidate == Candidate::NONE {
+            return;
+        }
         self.with_room = if room { self.with_room + 1 } else { self.with_room - 1 };
         match &mut self.order {
             Order::Rotation { ring, .. } => ring.place(room.then_some(RING), candidate.0),
@@ -84,6 +95,9 @@ impl Candidates {
     /// It was given so many deliveries, one after the other.
     #[inline]
     pub fn assigned(&mut self, candidate: Candidate, count: u32) {
+        if candidate == Candidate::NONE {
+            return;
+        }
         match &mut self.order {
             Order::Rotation { ring, .. } => ring.push(RING, candidate.0),
             Order::Balanced(balanced) => balanced.local_assigned_run(LocalSlot(candidate.0), count),
@@ -93,6 +107,9 @@ impl Candidates {
     /// So many deliveries that it was given are finished.
     #[inline]
     pub fn settled(&mut self, candidate: Candidate, count: u32) {
+        if candidate == Candidate::NONE {
+            return;
+        }
         if let Order::Balanced(balanced) = &mut self.order {
             balanced.local_settled_run(LocalSlot(candidate.0), count);
         }

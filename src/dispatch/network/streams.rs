@@ -1,0 +1,155 @@
+//! Large and incomplete messages to a neighbor. Each takes a link and a session from a pool while it is sent.
+
+use super::links::Kind;
+use super::{Neighbor, RouterLink, PRIORITIES};
+use crate::dispatch::service::NO_WIRE;
+use crate::dispatch::{find, writing, Dispatch};
+use crate::engine::Sent;
+use crate::ids::{ConnectionId, DeliveryId, LinkHandle, SessionNumber};
+use crate::link::Direction;
+use crate::mesh::{Note, Outbound};
+use crate::outcome::State;
+use crate::payload::Payload;
+use std::collections::BTreeMap;
+
+/// The most streaming links to one neighbor. Further streams are released.
+const LINKS_MAX: usize = 4096;
+
+/// The number of idle links that stay attached.
+const IDLE_LINKS_MAX: usize = 32;
+
+enum Stream {
+    Queued { complete: bool, payload: Payload },
+    Sending(RouterLink),
+}
+
+#[derive(Default)]
+pub(super) struct Streams {
+    streams: BTreeMap<DeliveryId, Stream>,
+    links: BTreeMap<LinkHandle, RouterLink>,
+    /// Least recently used first.
+    idle: Vec<RouterLink>,
+    /// A new link that has not had credit yet.
+    opening: Option<LinkHandle>,
+    opened: u64,
+}
+
+impl Streams {
+    pub fn add(&mut self, delivery: DeliveryId, complete: bool, payload: Payload) {
+        self.streams.insert(delivery, Stream::Queued { complete, payload });
+    }
+
+    pub fn add_link(&mut self, link: RouterLink) {
+        self.links.insert(link.handle, link);
+        self.idle.push(link);
+    }
+
+    pub fn has_link(&self, handle: LinkHandle) -> bool {
+        self.links.contains_key(&handle)
+    }
+
+    pub fn links(&self) -> impl Iterator<Item = &RouterLink> {
+        self.links.values()
+    }
+}
+
+impl Dispatch {
+    /// Writes the first frames of a queued stream. Returns `None` if it must wait for a link or for the socket.
+    pub(super) fn start_stream(&mut self, id: ConnectionId, outbound: Outbound, shared: SessionNumber) -> Option<()> {
+        let Outbound { delivery, message_format, settled, .. } = outbound;
+        let (Neighbor { streams, .. }, engine) = self.neighbor_engine(id)?;
+        streams.opening.take_if(|link| engine.send_credit(*link) > 0 && engine.has_send_window(*link));
+        // An idle link's session may still be filled by an earlier stream that waits for its consumer.
+        let is_usable = |link: &RouterLink| engine.send_credit(link.handle) > 0 && engine.has_send_window(link.handle);
+        let Some(position) = streams.idle.iter().rposition(is_usable) else {
+            if let Some(link) = streams.opening {
+                engine.poll_ready(link);
+                return None;
+            }
+            return self.open_stream_link(id, shared).is_none().then(|| self.release_stream(id, delivery));
+        };
+        if !engine.poll_ready(streams.idle[position].handle) {
+            return None;
+        }
+        let link = streams.idle.remove(position);
+        if let Some(Stream::Queued { complete, payload }) = streams.streams.insert(delivery, Stream::Sending(link)) {
+            if engine.send(link.handle, delivery, message_format, settled, complete, payload) != Sent::Partly {
+                self.stream_sent(id, delivery, 0, true);
+            }
+        }
+        self.router.count_on_link(link.token, |counters| counters.arrived(settled));
+        Some(())
+    }
+
+    /// Attaches one more link, on the `shared` session if the peer allows no further one.
+    fn open_stream_link(&mut self, id: ConnectionId, shared: SessionNumber) -> Option<()> {
+        let side = if find(&mut self.peers, id)?.facts.profile.is_connector { "connector" } else { "listener" };
+        let (Neighbor { streams, outgoing, .. }, engine) = self.neighbor_engine(id)?;
+        if streams.links.len() >= LINKS_MAX || outgoing.len() < PRIORITIES {
+            return None;
+        }
+        streams.opened += 1;
+        let (session, name) =
+            (engine.begin_session().unwrap_or(shared), format!("qdlink.stream.{side}.{}", streams.opened));
+        let link = self.open_router_link(id, session, Kind::Data, Direction::Outgoing, &name)?;
+        self.neighbor(id)?.streams.opening = Some(link);
+        Some(())
+    }
+
+    fn release_stream(&mut self, id: ConnectionId, delivery: DeliveryId) {
+        let stream = self.neighbor(id).and_then(|neighbor| neighbor.streams.streams.remove(&delivery));
+        let Some(Stream::Queued { complete, payload }) = stream else { return };
+        self.tell_owner(
+            delivery,
+            Note::ReceiverDisposition { delivery, wire: NO_WIRE, state: Some(State::RELEASED), settled: true },
+        );
+        self.tell_owner(delivery, Note::PayloadSent { delivery, bytes: payload.len(), complete });
+    }
+
+    pub(super) fn continue_stream(&mut self, id: ConnectionId, delivery: DeliveryId, complete: bool, more: Payload) {
+        let Some(peer) = find(&mut self.peers, id) else { return };
+        match peer.neighbor.as_mut().and_then(|neighbor| neighbor.streams.streams.get_mut(&delivery)) {
+            Some(Stream::Queued { complete: is_complete, payload }) => {
+                *is_complete = complete;
+                self.packer.append(payload, more);
+            }
+            Some(&mut Stream::Sending(link)) => {
+                writing(&mut self.outputs, &mut self.pending, peer).send_more(link.handle, delivery, complete, more);
+            }
+            // The rest of a released stream is discarded.
+            None => self.tell_owner(delivery, Note::PayloadSent { delivery, bytes: more.len(), complete }),
+        }
+    }
+
+    pub(super) fn abort_stream(&mut self, id: ConnectionId, delivery: DeliveryId) {
+        let Some((neighbor, engine)) = self.neighbor_engine(id) else { return };
+        if let Some(Stream::Sending(link)) = neighbor.streams.streams.get(&delivery) {
+            if engine.send_abort(link.handle, delivery) != Sent::Partly {
+                self.stream_sent(id, delivery, 0, true);
+            }
+        } else {
+            neighbor.streams.streams.remove(&delivery);
+            neighbor.queues.iter_mut().for_each(|queue| queue.remove(delivery));
+            self.tell_owner(delivery, Note::PayloadSent { delivery, bytes: 0, complete: true });
+        }
+        self.flush_neighbor(id);
+    }
+
+    /// Reports a stream's progress, and returns its link to the pool at its end. Other deliveries are ignored.
+    pub(super) fn stream_sent(&mut self, id: ConnectionId, delivery: DeliveryId, bytes: usize, complete: bool) {
+        let Some((Neighbor { streams, .. }, engine)) = self.neighbor_engine(id) else { return };
+        let Some(&Stream::Sending(link)) = streams.streams.get(&delivery) else { return };
+        if complete {
+            streams.streams.remove(&delivery);
+            streams.idle.push(link);
+            let oldest = streams.idle[0];
+            let is_spare = engine.link_unsettled(oldest.handle) == 0 && engine.session_links(oldest.session) == 1;
+            if streams.idle.len() > IDLE_LINKS_MAX && is_spare && streams.opening.is_none() {
+                streams.links.remove(&streams.idle.remove(0).handle);
+                engine.close_link(oldest.handle);
+                engine.close_session(oldest.session);
+            }
+        }
+        self.tell_owner(delivery, Note::PayloadSent { delivery, bytes, complete });
+    }
+}
