@@ -23,7 +23,7 @@ mod tools;
 mod top;
 mod units;
 
-use crate::config::{LogOutput, Unsupported};
+use crate::config::{FlowControl, LogOutput, Unsupported};
 use crate::control;
 use clap::{ArgAction, Parser};
 use daemon::{Side, Starter};
@@ -60,6 +60,9 @@ struct Arguments {
     /// Poll for this long before sleeping: lower latency, more CPU (overrides busyPollMicroseconds)
     #[arg(long, value_name = "MICROSECONDS", value_parser = clap::value_parser!(u32).range(..=1_000_000))]
     busy_poll: Option<u32>,
+    /// Override the router's flowControl: senders share the consumers' capacity, or each gets linkCapacity as in qdrouterd
+    #[arg(long, value_name = "RULE", value_parser = ["share", "capacity"])]
+    flow_control: Option<String>,
     /// For debugging and measuring: connections stay on the shard that accepted them, messages cross instead
     #[arg(long, hide = true)]
     debug_no_moves: bool,
@@ -96,7 +99,8 @@ impl Arguments {
             cpu_list: self.cpus.clone(),
             cpu_pinning: self.pin.clone(),
         };
-        control::Overrides { host }
+        let rule = |name| if name == "share" { FlowControl::Share } else { FlowControl::Capacity };
+        control::Overrides { flow_control: self.flow_control.as_deref().map(rule), host }
     }
 }
 

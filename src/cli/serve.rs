@@ -77,7 +77,10 @@ pub(super) fn serve(
         let Wrong { lines, first } = wrong;
         format!("{lines}\nringway: Exception: Cannot load configuration file {name}: {first}")
     };
-    let config = config.map_err(cannot)?;
+    let mut config = config.map_err(cannot)?;
+    if let Some(flow_control) = overrides.flow_control {
+        control::flow::override_flow_control(&mut config, flow_control);
+    }
     control::run_with(&config, options, overrides, listening).map_err(|error| match error {
         ControlError::Configuration(line, text) => format!("{name}:{line}: {text}"),
         error => format!("ringway: {error}"),

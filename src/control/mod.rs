@@ -19,6 +19,7 @@
 mod change;
 mod connectors;
 mod endpoints;
+pub(crate) mod flow;
 mod host;
 mod http;
 mod interior;
@@ -123,6 +124,8 @@ pub struct Options {
 /// Command-line settings beyond [`Options`].
 #[derive(Default)]
 pub(crate) struct Overrides {
+    pub flow_control: Option<crate::config::FlowControl>,
+
     pub host: HostOptions,
 }
 
@@ -162,7 +165,8 @@ pub(crate) fn run_with(
         moves: options.moves,
     };
     let running = change::Listeners::new(config, &listeners, places.len() as u32, &router_id, &memory);
-    let setup = services.shard_setup(config, &overrides);
+    let mut setup = services.shard_setup(config, &overrides);
+    setup.initializers.push(flow::initializer(config));
     let (settings, setup) = (Arc::new(settings), Arc::new(setup));
     let listeners: Vec<_> = listeners.into_iter().zip(endpoints).collect();
     let spawn = move |backend| shard::spawn_with(settings.clone(), setup.clone(), backend, listeners.clone());

@@ -6,6 +6,11 @@ use crate::ids::{DeliveryId, Port};
 use crate::routing::Output;
 
 impl Dispatch {
+    /// See [`crate::routing::Router::set_backlog_settings`].
+    pub(crate) fn set_backlog_settings(&mut self, settings: crate::routing::BacklogSettings) {
+        self.router.set_backlog_settings(settings);
+    }
+
     /// Hands all of the router's outputs to engines.
     #[inline]
     pub(super) fn apply_outputs(&mut self) {

@@ -100,6 +100,13 @@ impl LinkRecord {
         self.max_message_size.is_some_and(|most| message.size as u64 > most)
     }
 
+    /// Whether this receiver has never paused for long enough to be taken for stalled.
+    pub(super) fn keeps_consuming(&self, now: Time) -> bool {
+        let first_credit = self.credit_at.unwrap_or(now).since(self.attached_at.unwrap_or(now));
+        let dry = now.since(self.dry_since.unwrap_or(now));
+        self.prompt && self.dry_longest.max(dry).max(first_credit) < std::time::Duration::from_millis(900)
+    }
+
     pub fn is_live(&self) -> bool {
         self.attached_at.is_some() && self.leaving_at.is_none()
     }

@@ -348,6 +348,11 @@ impl Scenario {
         self.receivers[id.0].received
     }
 
+    /// Whether the router detached this receiver for exceeding a resource limit.
+    pub fn is_evicted(&self, id: ReceiverId) -> bool {
+        self.receivers[id.0].link.is_none()
+    }
+
     pub fn served(&self, id: ReceiverId) -> u64 {
         self.receivers[id.0].served
     }
@@ -431,6 +436,11 @@ impl Scenario {
                     assert!(condition.is_none(), "the router closed: {condition:?}");
                     self.world.hang_up(peer);
                     return;
+                }
+                (Of::Receiver(number), Event::Detached { condition: Some(why), .. })
+                    if why.starts_with("amqp:resource-limit-exceeded") =>
+                {
+                    self.receivers[number].link = None;
                 }
                 (_, Event::Detached { condition, .. }) => assert!(condition.is_none(), "detached: {condition:?}"),
                 (Of::Sender(number), Event::Credit { .. } | Event::Window { .. } | Event::Attached { .. }) => {

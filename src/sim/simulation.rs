@@ -7,6 +7,7 @@ use super::model::{Model, Observation};
 use super::plan::{PeerEnd, Plan};
 use super::random::Random;
 use super::world::{Happening, World};
+use crate::routing::BacklogSettings;
 use crate::time::Time;
 use std::fmt;
 use std::time::Duration;
@@ -103,7 +104,9 @@ pub fn run_traced(seed: u64, traced: bool) -> Result<Summary, Failure> {
 /// Runs a plan, with the chance of a seed.
 pub fn run_plan(seed: u64, mut plan: Plan, traced: bool) -> Result<Summary, Failure> {
     plan.world.trace = traced;
-    let world = World::new(plan.world.clone(), Random::new(!seed));
+    let mut world = World::new(plan.world.clone(), Random::new(!seed));
+    let backlogs = draw_backlogs(&mut Random::new(plan.world.router.seed));
+    world.shards.iter_mut().for_each(|shard| shard.dispatch.set_backlog_settings(backlogs));
     let actors = plan.peers.iter().map(|peer| Actor::new(peer.clone())).collect();
     let mut simulation = Simulation {
         world,
@@ -130,6 +133,21 @@ pub fn run_plan(seed: u64, mut plan: Plan, traced: bool) -> Result<Summary, Fail
             let World { steps, now, ref mut log, .. } = simulation.world;
             Err(Failure { seed, step: steps, at: now, by, what, log: std::mem::take(log) })
         }
+    }
+}
+
+/// Often so small and impatient that backlogs overflow within a run.
+fn draw_backlogs(random: &mut Random) -> BacklogSettings {
+    let defaults = BacklogSettings { skips_subscribers: random.percent(15), ..BacklogSettings::default() };
+    if random.percent(50) {
+        return defaults;
+    }
+    BacklogSettings {
+        messages: random.below(20) as u32,
+        bytes: random.skewed(100, 500_000),
+        overflow_after: Duration::from_millis(1500),
+        detach_after: Duration::from_millis(2500),
+        ..defaults
     }
 }
 

@@ -62,15 +62,15 @@ fn shares_follow_joins_and_leaves_without_taking_back() {
 }
 
 #[test]
-fn the_first_flow_opens_each_sender_with_one() {
+fn a_consumer_without_credit_opens_each_sender_with_one() {
     let mut sim = Sim::new(settings(100), MILLISECOND);
     let senders = eager(&mut sim, 10);
     let consumer = sim.consumer(Habit { by_hand: true, ..Habit::prompt(1, 0) }, 250);
     sim.run_for(SECOND);
-    assert_eq!(sim.granted, 0);
+    assert_eq!(sim.granted, 10);
     sim.flow(consumer, 1, false);
     sim.run_for(MILLISECOND);
-    assert!(senders.iter().all(|&sender| sim.window(sender) == 1));
+    assert_eq!(senders.iter().map(|&sender| sim.window(sender)).sum::<u32>(), 11);
 }
 
 #[test]

@@ -511,12 +511,13 @@ impl Sim {
             let budget = self.credit.budget();
             let Some(grant) = self.credit.poll_grant() else { break };
             let sender = self.by_slot[&grant.sender];
-            // Beyond the one that lets it go on, nothing is granted without budget.
+            // Beyond the one that lets it go on, and its share while nothing waits, nothing is granted without budget.
+            let is_share = self.fifo.is_empty() && self.credit.credit_window(grant.sender) <= self.credit.share();
             let was = self.credit.credit_window(grant.sender) - grant.add;
             let beyond =
                 if self.credit.unused(grant.sender) == grant.add { grant.add.saturating_sub(1) } else { grant.add };
             assert!(
-                self.by_capacity || beyond == 0 || budget >= i64::from(beyond),
+                self.by_capacity || is_share || beyond == 0 || budget >= i64::from(beyond),
                 "{grant:?} at budget {budget}, window {was}"
             );
             self.granted += u64::from(grant.add);

@@ -3,5 +3,8 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+#[cfg(feature = "sim")]
+mod credit;
+mod habits;
 mod settlement;
 mod windows;

@@ -48,14 +48,12 @@ fn urls_name_the_same_address() {
 }
 
 #[test]
-fn credit_only_while_somebody_takes_messages() {
+fn credit_only_while_a_consumer_is_attached() {
     let mut bench = Bench::default();
     bench.quiet = false;
     let (one, two) = (bench.connect(10), bench.connect(250));
     let (a, b) = (bench.sender(one, "q"), bench.sender(two, "q"));
     let consumer = bench.consumer(one, "q", 0);
-    assert_eq!(bench.take(), []);
-    bench.router.credit(consumer, 0, 5, false, bench.now);
     let mut outs = bench.take();
     outs.sort_by_key(|out| format!("{out:?}"));
     assert_eq!(outs, [Out::Credit(a, 10), Out::Credit(b, 250)]);
@@ -197,21 +195,23 @@ fn a_drain_asks_the_senders_and_is_answered_when_they_have_nothing() {
     assert_eq!(bench.take(), [Out::Drained(consumer)]);
     bench.quiet = false;
     let sender = bench.sender(connection, "q");
-    assert_eq!(bench.take(), []);
+    assert_eq!(bench.take(), [Out::Credit(sender, 10)]);
     bench.router.credit(consumer, 7, 9, true, bench.now);
     assert_eq!(bench.take(), [Out::Drain(sender)]);
     bench.send(sender, 0, true, "a");
     assert_eq!(bench.take(), [Out::Send(consumer, "a".into(), true, true), Out::Released(1)]);
     bench.router.sender_drained(sender, u32::MAX, bench.now);
-    assert_eq!(bench.take(), [Out::Drained(consumer)]);
+    assert_eq!(bench.take(), [Out::Credit(sender, 10), Out::Drained(consumer)]);
     // One that doesn't answer is waited for a while.
+    let sender = bench.sender(connection, "q");
+    bench.take();
     bench.router.credit(consumer, 9, 10, true, bench.now);
     assert_eq!(bench.take(), [Out::Drain(sender)]);
     let deadline = bench.router.poll_timeout().expect("a deadline");
     assert!(deadline <= bench.now + bench.router.settings().drain_wait);
     bench.now = deadline;
     bench.router.handle_timeout(deadline);
-    assert_eq!(bench.take(), [Out::Drained(consumer)]);
+    assert_eq!(bench.take(), [Out::Credit(sender, 0), Out::Drained(consumer)]);
     bench.close_all(&[connection]);
 }
 

@@ -31,6 +31,8 @@ struct Message {
     over: Option<(Time, Option<StateKind>)>,
     /// Somebody consumed the address when it came.
     entered: bool,
+    /// Multicast: the consumers that were attached when it came.
+    subscribers: Vec<LinkId>,
 }
 
 #[derive(Default)]
@@ -67,6 +69,9 @@ impl World {
         // Of credit as well, for the shadow's.
         bench.quiet = false;
         bench.straight = seed % 2 == 0;
+        let mut backlogs = bench.router.backlog_settings();
+        backlogs.detach_after = Duration::MAX;
+        bench.router.set_backlog_settings(backlogs);
         let connection = bench.connect(50);
         let shadow = Shadow::default();
         let mut world = World {
@@ -122,9 +127,10 @@ impl World {
                 _ => {}
             }
         }
-        // A settled multicast message is over at once: whoever has room has it, the others miss it.
+        // A settled multicast message is over when each subscriber has it or has left.
         for message in self.shadow.messages.values_mut().filter(|message| message.settled && message.over.is_none()) {
-            if is_multicast(message.address) {
+            if is_multicast(message.address) && !message.unserved().any(|link| self.shadow.consumers.contains_key(link))
+            {
                 message.over = Some((self.bench.now, None));
             }
         }
@@ -161,7 +167,9 @@ impl World {
         let (number, settled, at) = (self.next, self.random.chance(30), self.now());
         let address = self.shadow.senders[&link];
         let entered = self.shadow.consumers.values().any(|of| *of == address);
-        let message = Message { link, address, settled, at, copies: Vec::new(), over: None, entered };
+        let subscribers = self.shadow.consumers.iter().filter(|(_, of)| **of == address && is_multicast(address));
+        let subscribers = subscribers.map(|(link, _)| *link).collect();
+        let message = Message { link, address, settled, at, copies: Vec::new(), over: None, entered, subscribers };
         self.shadow.messages.insert(number, message);
         self.bench.send(link, number, settled, &number.to_string());
         self.look();
@@ -308,8 +316,14 @@ impl World {
             [StateKind::Accepted, StateKind::Rejected, StateKind::Released, StateKind::Modified].map(outcome);
         let counted = [counters.accepted, counters.rejected, counters.released, counters.modified];
         assert_eq!(counted, outcomes, "{what}: outcomes");
-        let dropped = |message: &Message| message.settled && message.over.is_some() && message.copies.is_empty();
-        assert_eq!(counters.dropped_presettled, count(&dropped), "{what}: dropped");
+        let dropped = |message: &Message| {
+            message.settled && message.over.is_some() && message.copies.is_empty() && message.subscribers.is_empty()
+        };
+        let unserved = messages.iter().filter(|message| message.settled).flat_map(|message| message.unserved());
+        let copies = unserved.filter(|link| !self.shadow.consumers.contains_key(link)).count() as u64;
+        // Dropped copies count for their consumer's link, not their sender's.
+        let copies = if what.starts_with("Incoming") { 0 } else { copies };
+        assert_eq!(counters.dropped_presettled, count(&dropped) + copies, "{what}: dropped");
         self.check_ages(what, messages.iter().map(|message| (message.at, message.over.map(|over| over.0))), counters);
     }
 
@@ -359,6 +373,11 @@ impl World {
 }
 
 impl Message {
+    /// The subscribers that were not sent a copy.
+    fn unserved(&self) -> impl Iterator<Item = &LinkId> {
+        self.subscribers.iter().filter(|link| self.copies.iter().all(|copy| copy.link != **link))
+    }
+
     fn age(&self) -> Option<Duration> {
         Some(self.over?.0.since(self.at))
     }

@@ -155,6 +155,7 @@ fn a_consumer_is_replaced_a_hundred_times() {
 #[test]
 fn a_multicast_consumer_that_takes_nothing_is_set_aside() {
     let mut bench = share(0);
+    bench.skip_stalled_subscribers();
     let connection = bench.connect(10);
     let (stuck, live) =
         (bench.consumer(connection, "multicast/m", 2), bench.consumer(connection, "multicast/m", 5_000));

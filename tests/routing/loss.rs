@@ -50,7 +50,7 @@ fn the_last_consumer_leaves_and_what_waits_is_released_in_order() {
 }
 
 #[test]
-fn a_lost_senders_deliveries_go_but_settled_ones_still_pass() {
+fn a_lost_senders_complete_deliveries_still_pass() {
     let mut bench = Bench::default();
     let (here, there) = (bench.connect(10), bench.connect(10));
     let consumer = bench.consumer(here, "q", 1);
@@ -64,7 +64,8 @@ fn a_lost_senders_deliveries_go_but_settled_ones_still_pass() {
     bench.router.connection_closed(there, bench.now);
     assert_eq!(bench.take(), []);
     bench.router.credit(consumer, 1, 9, false, bench.now);
-    assert_eq!(bench.take(), [Out::Send(consumer, "settled".into(), true, true)]);
+    assert_eq!(bench.take(), [sent(consumer, "waits"), Out::Send(consumer, "settled".into(), true, true)]);
+    bench.accept(1);
     // The consumer of the one that was sent is told that nobody waits for it.
     bench.dispose(0, Some(State::ACCEPTED), false);
     assert_eq!(bench.take(), [Out::ToldConsumer(0, None, true)]);

@@ -129,7 +129,7 @@ fn unsettled_copies_wait_for_their_own_consumer() {
 }
 
 #[test]
-fn settled_ones_go_to_who_has_room_and_the_rest_is_counted() {
+fn settled_copies_wait_for_credit_and_count_as_missed_when_their_consumer_leaves() {
     let (mut bench, connection, sender, consumers) = group(2, 1);
     let idle = bench.consumer(connection, "multicast/m", 0);
     bench.router.credit(consumers[1], 0, 5, false, bench.now);
@@ -140,8 +140,11 @@ fn settled_ones_go_to_who_has_room_and_the_rest_is_counted() {
     }
     let to = |link: LinkId| bench.sent.iter().filter(|(to, _)| *to == link).count();
     assert_eq!((to(consumers[0]), to(consumers[1]), to(idle)), (1, 3, 0));
+    bench.router.credit(idle, 0, 5, false, bench.now);
+    assert_eq!((bench.take().len(), bench.router.totals().missed), (3, 0));
+    bench.end(consumers[0]);
+    bench.take();
     assert_eq!(bench.router.totals().missed, 2);
-    assert_eq!(bench.router.link_counters(consumers[0]).unwrap().missed, 2);
     assert_eq!(bench.router.deliveries_len(), 0);
     bench.close_all(&[connection]);
 }
@@ -251,6 +254,7 @@ fn places_are_lent_of_messages_whose_copies_wait() {
 #[test]
 fn a_copy_of_a_message_that_began_before_its_consumer_waits_no_longer_than_others() {
     let (mut bench, connection, sender, _) = group(1, 10);
+    bench.skip_stalled_subscribers();
     let other = bench.sender(connection, "multicast/m");
     let begun = [bench.begin(sender, 0, false, "a"), bench.begin(other, 1, false, "b")];
     let late = bench.consumer(connection, "multicast/m", 1);
@@ -351,6 +355,7 @@ fn released(bench: &mut Bench) -> usize {
 #[test]
 fn a_stream_is_released_as_its_slowest_consumer_takes_it_whoever_leaves_or_joins() {
     let (mut bench, connection, sender, consumers) = group(3, 10);
+    bench.skip_stalled_subscribers();
     let other = bench.sender(connection, "multicast/m");
     let (short, stream) = (bench.begin(sender, 0, false, "a"), bench.begin(other, 1, false, "b"));
     // Its one credit is for the short message: the stream waits for it.

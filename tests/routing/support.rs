@@ -163,6 +163,13 @@ impl Bench {
         self.next
     }
 
+    /// As an explicit `multicastStallSeconds` does.
+    pub fn skip_stalled_subscribers(&mut self) {
+        let mut settings = self.router.backlog_settings();
+        settings.skips_subscribers = true;
+        self.router.set_backlog_settings(settings);
+    }
+
     pub fn connect(&mut self, capacity: u32) -> ConnectionId {
         let id = ConnectionId { index: self.number(), generation: 0 };
         self.router.connection_opened(id, capacity);

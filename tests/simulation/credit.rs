@@ -87,7 +87,7 @@ fn the_first_credit_opens_every_sender_with_one() {
         let senders = idle(&mut scenario, count);
         let receiver = scenario.receiver(ReceiverSpec::new(ADDRESS, 0));
         scenario.run_for(ms(1000));
-        assert!(senders.iter().all(|sender| scenario.credit(*sender) == 0), "attached without credit");
+        assert!(senders.iter().all(|sender| scenario.credit(*sender) == 1), "attached without credit");
         scenario.set_window(receiver, 1);
         scenario.run_for(ms(20));
         let credits: Vec<u32> = senders.iter().map(|sender| scenario.credit(*sender)).collect();
@@ -207,7 +207,7 @@ fn a_consumer_killed_and_replaced_has_full_credit_at_once() {
 #[test]
 fn multicast_sets_a_silent_receiver_aside() {
     let address = "multicast/q";
-    let mut scenario = Scenario::new(|settings| settings.router.multicast_stall = Duration::from_secs(2));
+    let mut scenario = Scenario::new(|settings| settings.router.multicast_stall = ms(1900));
     scenario.delay = ms(1);
     let silent = scenario.receiver(ReceiverSpec { settles: false, ..ReceiverSpec::new(address, 10) });
     let others = [(); 2].map(|()| scenario.receiver(ReceiverSpec::new(address, 50).rate(1000)));

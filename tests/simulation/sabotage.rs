@@ -65,7 +65,7 @@ fn a_delivery_that_overtakes_is_found() {
 
 #[test]
 fn a_missed_multicast_copy_is_found() {
-    is_found(Sabotage::MissCopy, &["multicast"]);
+    is_found(Sabotage::MissCopy, &["multicast", "lossless"]);
 }
 
 /// It may hold anything, so anything may show it.

@@ -188,7 +188,21 @@ const ROUTER: &[Attribute] = &[
         "multicastStallSeconds",
         Integer(0, 86_400),
         "2",
-        "Seconds without credit after which a multicast consumer is skipped",
+        "If set explicitly: multicast consumers have no backlog and are skipped after this many seconds without credit",
+    ),
+    attribute(
+        "multicastDetachSeconds",
+        Integer(1, 86_400),
+        "30",
+        "Seconds without progress after which a multicast consumer is detached if an unsettled message waits for it",
+    ),
+    attribute("backlogMessages", Integer(0, 100_000_000), "10000", "Messages kept for each stalled destination"),
+    attribute("backlogBytes", Quantity(1024), "16777216", "Bytes kept for each stalled destination"),
+    attribute(
+        "backlogOverflowSeconds",
+        Integer(0, 86_400),
+        "3",
+        "Seconds without progress after which a full backlog overflows",
     ),
     attribute("drainWait", Milliseconds(60_000), "50", "Milliseconds that a consumer's drain waits for the senders"),
     unset(

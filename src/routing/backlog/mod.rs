@@ -166,6 +166,10 @@ impl Router {
         self.backlogs.settings = settings;
     }
 
+    pub fn backlog_settings(&self) -> BacklogSettings {
+        self.backlogs.settings
+    }
+
     pub(crate) fn set_charging(&mut self, link: LinkId, charging: Charging) {
         if let Some(sender) = self.links.get_mut(link).and_then(|link| link.sender_mut()) {
             sender.charging = charging;

@@ -470,9 +470,18 @@ impl Simulation {
                 let Some(own) = self.actors[actor].find(link) else {
                     return self.stolen_over(actor, link, condition.as_deref().filter(|_| !refused));
                 };
+                let is_evicted =
+                    self.actors[actor].links[own].number.map(|number| self.model.link(number)).is_some_and(|link| {
+                        let is_subscriber = !link.sends
+                            && link.address.as_deref().map(super::model::spread_of)
+                                == Some(super::model::Spread::Multicast);
+                        let is_limit =
+                            condition.as_ref().is_some_and(|why| why.starts_with("amqp:resource-limit-exceeded"));
+                        is_subscriber && is_limit && !link.keeps_consuming(self.model.now)
+                    });
                 self.link_over(actor, own);
                 let leave = self.actors[actor].links[own].plan.leave;
-                if condition.is_some() && !refused && !self.winding_down {
+                if condition.is_some() && !refused && !is_evicted && !self.winding_down {
                     self.fail(format!("the router detached link {own} of client {actor}: {condition:?}"));
                 }
                 if let Some((_, _, Some(again))) = leave {

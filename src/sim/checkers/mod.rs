@@ -5,6 +5,7 @@
 mod counters;
 mod credit;
 mod edges;
+mod lossless;
 mod multicast;
 mod once;
 mod order;
@@ -65,6 +66,7 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::new(outcomes::Outcomes),
         Box::new(once::Once),
         Box::new(multicast::Multicast),
+        Box::new(lossless::Lossless),
         Box::new(counters::Counters),
         Box::new(order::Order::default()),
         Box::new(credit::Credit::default()),

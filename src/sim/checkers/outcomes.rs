@@ -115,7 +115,13 @@ fn multicast_grounds(model: &Model, message: &Message, kind: StateKind, state: &
         StateKind::Accepted => settling_consumer(model, &message.address),
         StateKind::Rejected => too_large(model, message, state),
         StateKind::Released => message.copies.iter().all(|copy| copy.disposed.is_none()),
-        StateKind::Modified => state == failed() && lost_consumer(model, &message.address),
+        StateKind::Modified => {
+            // The sender may hear of a detached subscriber before the subscriber does.
+            let is_stalled = |link: &LinkRecord| {
+                !link.sends && link.address.as_deref() == Some(&message.address) && !link.keeps_consuming(model.now)
+            };
+            state == failed() && (lost_consumer(model, &message.address) || model.links.values().any(is_stalled))
+        }
         _ => false,
     }
 }
