@@ -228,6 +228,9 @@ pub(crate) fn run_with(
 ) -> Result<Figures, LoadError> {
     let plan = Arc::new(plan);
     let (shared, dial, origin) = (Arc::new(Shared::new(plan.threads, shape)), Arc::new(dial), Instant::now());
+    if plan.senders == 0 {
+        shared.measure.store(plan.warm_up.as_nanos() as u64, Ordering::Relaxed);
+    }
     let mut threads = Vec::new();
     for number in 0..plan.threads {
         threads.push(spawn(number, &plan, &dial, &shared, origin)?);
@@ -331,7 +334,8 @@ fn conduct(plan: &Plan, shared: &Shared, origin: Instant, watch: &mut impl FnMut
         shared.check()?;
         std::thread::sleep(Duration::from_millis(1));
     }
-    let start = origin.elapsed() + Duration::from_millis(10);
+    // Messages of other processes arrive as soon as a receiver is attached.
+    let start = if plan.senders == 0 { Duration::ZERO } else { origin.elapsed() + Duration::from_millis(10) };
     let measure = start + plan.warm_up;
     let nanoseconds = |moment: Duration| moment.as_nanos() as u64;
     if let End::After(duration) = plan.end {

@@ -2,3 +2,10 @@
 
 #[path = "../support/mod.rs"]
 mod support;
+
+mod backend;
+mod fixture;
+mod load;
+mod package;
+mod service;
+mod sizing;

@@ -39,7 +39,10 @@ impl Runtime {
         let file = File::from(eventfd.try_clone_to_owned()?);
         Ok(match self {
             Runtime::Uring(_) => EventReader::Uring(tokio_uring::fs::File::from_std(file)),
-            Runtime::Epoll(..) => EventReader::Epoll(AsyncFd::with_interest(file, Interest::READABLE)?),
+            // SAFETY: a `File` keeps the same descriptor open until it is dropped.
+            Runtime::Epoll(..) => {
+                EventReader::Epoll(unsafe { AsyncFd::register_with_interest(file, Interest::READABLE) }?)
+            }
         })
     }
 }
