@@ -23,6 +23,10 @@ CLIENTS = r"^system::(cases_(delivery|link|session)|clients_(distribution|events
 VARIANTS = {
     "two-shards": (CLIENTS, ["env", "RINGWAY_TEST_SHARDS=2"]),
     "busy-poll": (CLIENTS, ["env", "RINGWAY_TEST_BUSY_POLL=100"]),
+    "epoll": (
+        rf"{CLIENTS}|^(security|network)::(?!.*sim)|^ringway::shard::tests::(sockets|several)::",
+        ["tests/without-io-uring", "env", "RINGWAY_TEST_SHARDS=2"],
+    ),
 }
 # These compare rates or depend on scheduling, so nothing runs beside them.
 EXCLUSIVE = r"^(allocation|stress::(hostile|clients_credit)|system::load|ringway::shard::tests)::|^stress::.*soak"
