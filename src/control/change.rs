@@ -162,7 +162,7 @@ impl Management {
     /// Addresses that are there already keep what they had but for marks: those that this rule is for now have at once what
     /// new ones would.
     async fn alert_addresses(&self, rule: &AddressRule) {
-        let snapshot = self.snapshot(&[Table::Addresses]).await;
+        let snapshot = self.snapshot(&[Table::Addresses]).await.rows;
         let marks = |attributes: &AddressAttributes| (attributes.alert_count, attributes.alert_size);
         let (count, size) = marks(&rule.attributes);
         let is_for =
@@ -195,23 +195,23 @@ impl Management {
         let RowChange { read, what } = change;
         let tables = read.tables(&self.agent.borrow());
         let mut snapshot = self.snapshot(tables).await;
-        if !read.narrow(&mut snapshot) {
+        if !read.narrow(&mut snapshot.rows) {
             return match what {
                 RowUpdate::Connection { .. } => failure(Status::BadRequest, Status::BadRequest.text()),
                 _ => read.not_found(),
             };
         }
-        let is_router = snapshot.connections.first().is_some_and(|row| row.facts.profile.is_router());
+        let is_router = snapshot.rows.connections.first().is_some_and(|row| row.facts.profile.is_router());
         let done = match what {
             RowUpdate::Connection { close: true, .. } if is_router => {
                 return failure(Status::Forbidden, "You are not allowed to perform this operation.");
             }
-            RowUpdate::Connection { close, trace } => self.change_connection(&mut snapshot, close, trace).await,
-            RowUpdate::Link { detach } => match snapshot.links.first() {
+            RowUpdate::Connection { close, trace } => self.change_connection(&mut snapshot.rows, close, trace).await,
+            RowUpdate::Link { detach } => match snapshot.rows.links.first() {
                 Some(row) if detach => self.detach(row.number, row.routing.id).await,
                 _ => true,
             },
-            RowUpdate::Alerts(alerts) => match snapshot.addresses.first() {
+            RowUpdate::Alerts(alerts) => match snapshot.rows.addresses.first() {
                 Some(row) => {
                     let (count, size) = alerts.of(row);
                     let address: Box<str> = row.name().into();
@@ -225,13 +225,13 @@ impl Management {
                     }
                     self.uses_marks.set(true);
                     snapshot = self.snapshot(tables).await;
-                    read.narrow(&mut snapshot)
+                    read.narrow(&mut snapshot.rows)
                 }
                 None => false,
             },
         };
         match done {
-            true => read.answer(&self.agent.borrow(), &snapshot),
+            true => read.respond(&self.agent.borrow(), &snapshot),
             false => read.not_found(),
         }
     }

@@ -5,7 +5,7 @@
 
 use crate::dispatch::Table;
 use crate::ids::{LinkId, ShardId};
-use crate::management::Snapshot;
+use crate::management::View;
 use crate::memory::Memory;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub type Requester = (ShardId, LinkId);
 struct One {
     used: Instant,
     tables: Vec<Table>,
-    snapshot: Snapshot,
+    snapshot: View,
     /// Its tables and their bytes.
     held: [(*const (), usize); 3],
 }
@@ -47,7 +47,7 @@ impl Kept {
     }
 
     /// The rows that this requester was shown the begin of.
-    pub fn of(&mut self, requester: Requester, tables: &[Table]) -> Option<Snapshot> {
+    pub fn of(&mut self, requester: Requester, tables: &[Table]) -> Option<View> {
         let known = self.known.get_mut(&requester)?;
         if known.tables != tables || known.used.elapsed() > KEPT {
             return None;
@@ -58,7 +58,7 @@ impl Kept {
 
     /// Where that would leave messages too little memory nothing more is kept: who reads in parts is shown the rows of each part's
     /// time.
-    pub fn keep(&mut self, requester: Requester, tables: Vec<Table>, snapshot: Snapshot) {
+    pub fn keep(&mut self, requester: Requester, tables: Vec<Table>, snapshot: View) {
         self.forget(requester);
         let (held, used) = (snapshot.held(), Instant::now());
         let latest: usize = held.iter().map(|(_, bytes)| bytes).sum();
@@ -106,15 +106,16 @@ impl Kept {
 mod tests {
     use super::*;
     use crate::dispatch::ConnectionRow;
+    use crate::management::Snapshot;
     use std::rc::Rc;
 
     fn requester(index: u32) -> Requester {
         (ShardId(0), LinkId { index, generation: 0 })
     }
 
-    fn snapshot(bytes: usize) -> Snapshot {
+    fn snapshot(bytes: usize) -> View {
         let rows: Vec<ConnectionRow> = Vec::with_capacity(bytes / std::mem::size_of::<ConnectionRow>());
-        Snapshot { connections: Rc::new(rows), ..Snapshot::default() }
+        Snapshot { connections: Rc::new(rows), ..Snapshot::default() }.into()
     }
 
     const TABLES: [Table; 1] = [Table::Connections];

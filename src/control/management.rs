@@ -12,7 +12,8 @@ use crate::config::Config;
 use crate::dispatch::{Answer, Request, Table};
 use crate::log::{Level, Module};
 use crate::management::{
-    self, Agent, Envelope, Figures, LogLine, Plan, Query, Received, Response, RowRead, Snapshot, Status, Step, Writer,
+    self, Agent, Envelope, Figures, LogLine, Plan, Query, Received, Response, RowRead, Snapshot, Status, Step, View,
+    Writer,
 };
 use crate::memory::Memory;
 use crate::routing::AddressRules;
@@ -129,8 +130,8 @@ impl Management {
     async fn read(&self, read: &RowRead) -> Response {
         let tables = read.tables(&self.agent.borrow());
         let mut snapshot = self.snapshot(tables).await;
-        match read.narrow(&mut snapshot) {
-            true => read.answer(&self.agent.borrow(), &snapshot),
+        match read.narrow(&mut snapshot.rows) {
+            true => read.respond(&self.agent.borrow(), &snapshot),
             false => read.not_found(),
         }
     }
@@ -162,7 +163,7 @@ impl Management {
             None => self.snapshot(&tables).await,
         };
         let mut writer = Writer::new(query);
-        while writer.go_on(&self.agent.borrow(), &snapshot) {
+        while writer.write_rows(&self.agent.borrow(), &snapshot) {
             held.set(writer.bytes_len());
             // No request is taken while it is; an answer of many rows may make it so by itself.
             if self.memory.is_full() {
@@ -181,7 +182,7 @@ impl Management {
         writer.finish()
     }
 
-    fn keep(self: &Rc<Self>, requester: Requester, tables: Vec<Table>, snapshot: Snapshot) {
+    fn keep(self: &Rc<Self>, requester: Requester, tables: Vec<Table>, snapshot: View) {
         let mut kept = self.kept.borrow_mut();
         kept.keep(requester, tables, snapshot);
         if !kept.is_empty() && !std::mem::replace(&mut kept.is_watched, true) {
@@ -190,13 +191,18 @@ impl Management {
     }
 
     /// Rows of these tables, and what control knows itself.
-    pub(super) async fn snapshot(&self, tables: &[Table]) -> Snapshot {
-        let mut snapshot = Snapshot { router: self.figures.clone(), ..Snapshot::default() };
+    pub(super) async fn snapshot(&self, tables: &[Table]) -> View {
+        let mut view = View::from(Snapshot { router: self.figures.clone(), ..Snapshot::default() });
+        let snapshot = &mut view.rows;
         for table in tables {
             match self.shards.collect(*table).await {
-                Some(Collected::Router(row)) => snapshot.router.row = (*row).clone(),
-                Some(Collected::Links(rows)) => snapshot.links = rows,
-                Some(Collected::Addresses(rows)) => snapshot.addresses = rows,
+                Some(Collected::Router(row, details)) => {
+                    (snapshot.router.row, view.router_details) = ((*row).clone(), details)
+                }
+                Some(Collected::Links(rows, details)) => (snapshot.links, view.link_details) = (rows, details),
+                Some(Collected::Addresses(rows, details)) => {
+                    (snapshot.addresses, view.address_details) = (rows, details)
+                }
                 Some(Collected::Connections(rows)) => snapshot.connections = rows,
                 None => {}
             }
@@ -218,7 +224,7 @@ impl Management {
         snapshot.router.memory_bytes = super::http::memory_bytes(0);
         snapshot.router.resident_bytes = super::http::memory_bytes(1);
         snapshot.log_counts = self.reporter.borrow_mut().log().all_counts();
-        snapshot
+        view
     }
 
     fn log(&self, level: Level, text: std::fmt::Arguments<'_>) {

@@ -397,7 +397,6 @@ async fn hear(bell: EventReader, reports: Arc<Reports>, mailboxes: Rc<[Arc<Mailb
             return ears.reporter.borrow_mut().deaf(&error);
         }
         reports.heard();
-        ears.shards.take_pages();
         let mut taken = 0;
         // Whatever it is, memory may be free behind it.
         heard.notify_one();
@@ -408,7 +407,6 @@ async fn hear(bell: EventReader, reports: Arc<Reports>, mailboxes: Rc<[Arc<Mailb
             }
             taken += 1;
             if taken % REPORTS_AT_ONCE == 0 {
-                ears.shards.take_pages();
                 tokio::task::yield_now().await;
             }
             if let Some((shard, notification)) = notification {

@@ -3,35 +3,28 @@
 //! Whoever awaits an answer holds nothing up: the reader of reports passes it on. A shard that has ended answers nothing any
 //! more; then there is none.
 
+use crate::dispatch::details::{Details, RouterDetails};
 use crate::dispatch::{ConnectionRow, Dispatch, LinkRow, Notification, Page, RouterRow, Rows, Table};
 use crate::routing::AddressRow;
-use crate::shard::{Change, Command, Mailbox, Order, PAGES_MAX};
+use crate::shard::{Change, Command, Mailbox, Order};
 use crate::time::Time;
 use std::any::Any;
 use std::cell::{Cell, RefCell};
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{oneshot, Semaphore};
+use tokio::sync::oneshot;
 
 /// When a full queue is offered an order again.
 const RETRY: Duration = Duration::from_millis(1);
 
-/// One shard's line.
-struct Line {
-    mailbox: Arc<Mailbox>,
-    /// Who waits for pages, in the order in which they were asked for.
-    pages: RefCell<VecDeque<oneshot::Sender<Page>>>,
-    pages_free: Semaphore,
-}
-
 /// All rows of a table, of all shards, at about one time.
 #[derive(Clone)]
 pub enum Collected {
-    Router(Rc<RouterRow>),
-    Links(Rc<Vec<LinkRow>>),
-    Addresses(Rc<Vec<AddressRow>>),
+    Router(Rc<RouterRow>, RouterDetails),
+    Links(Rc<Vec<LinkRow>>, Rc<Details>),
+    Addresses(Rc<Vec<AddressRow>>, Rc<Details>),
     Connections(Rc<Vec<ConnectionRow>>),
 }
 
@@ -42,7 +35,7 @@ struct Collector {
 }
 
 pub struct Shards {
-    lines: Vec<Line>,
+    mailboxes: Vec<Arc<Mailbox>>,
     /// Who waits for changes, by their tickets.
     changes: RefCell<HashMap<u64, oneshot::Sender<bool>>>,
     /// Callers that wait for a result, by ticket.
@@ -56,10 +49,9 @@ const TABLES: usize = 4;
 
 impl Shards {
     pub fn new(mailboxes: impl IntoIterator<Item = Arc<Mailbox>>) -> Rc<Shards> {
-        let line = |mailbox| Line { mailbox, pages: RefCell::default(), pages_free: Semaphore::new(PAGES_MAX) };
-        let lines = mailboxes.into_iter().map(line).collect();
+        let mailboxes = mailboxes.into_iter().collect();
         Rc::new(Shards {
-            lines,
+            mailboxes,
             changes: RefCell::default(),
             calls: RefCell::default(),
             next_ticket: Cell::new(0),
@@ -68,18 +60,7 @@ impl Shards {
     }
 
     pub fn len(&self) -> usize {
-        self.lines.len()
-    }
-
-    /// Takes the pages that shards answered with.
-    pub fn take_pages(&self) {
-        for line in &self.lines {
-            while let Some(page) = line.mailbox.poll_page() {
-                if let Some(waiting) = line.pages.borrow_mut().pop_front() {
-                    let _ = waiting.send(page);
-                }
-            }
-        }
+        self.mailboxes.len()
     }
 
     /// A shard made a change, or couldn't.
@@ -91,8 +72,8 @@ impl Shards {
 
     /// Gives an order, when there is room for it.
     pub async fn order(&self, shard: usize, mut order: Order) {
-        let Some(line) = self.lines.get(shard) else { return };
-        while let Err(back) = line.mailbox.order(order) {
+        let Some(mailbox) = self.mailboxes.get(shard) else { return };
+        while let Err(back) = mailbox.order(order) {
             order = back;
             tokio::time::sleep(RETRY).await;
         }
@@ -107,8 +88,8 @@ impl Shards {
 
     /// Queues a command, waiting while the shard's queue is full. Only the commands of one task keep their order.
     pub(super) async fn command(&self, shard: usize, mut command: Command) {
-        let Some(line) = self.lines.get(shard) else { return };
-        while let Err(back) = line.mailbox.command(command) {
+        let Some(mailbox) = self.mailboxes.get(shard) else { return };
+        while let Err(back) = mailbox.command(command) {
             command = back;
             tokio::time::sleep(RETRY).await;
         }
@@ -132,7 +113,7 @@ impl Shards {
         shard: usize,
         task: impl FnOnce(&mut Dispatch, Time) -> R + Send + 'static,
     ) -> Option<R> {
-        self.lines.get(shard)?;
+        self.mailboxes.get(shard)?;
         let ticket = self.next_ticket.replace(self.next_ticket.get() + 1);
         let (sender, receiver) = oneshot::channel();
         self.calls.borrow_mut().insert(ticket, sender);
@@ -151,20 +132,13 @@ impl Shards {
         }
     }
 
-    async fn page(&self, shard: usize, table: Table, from: u32) -> Option<Page> {
-        let line = self.lines.get(shard)?;
-        let free = line.pages_free.acquire().await.ok()?;
-        let (sender, receiver) = oneshot::channel();
-        let mut order = Order::Page { table, from };
-        // No await between an order that is taken and its place in the list: answers come in that order.
-        while let Err(back) = line.mailbox.order(order) {
-            order = back;
-            tokio::time::sleep(RETRY).await;
-        }
-        line.pages.borrow_mut().push_back(sender);
-        let page = receiver.await.ok();
-        drop(free);
-        page
+    async fn page(&self, shard: usize, table: Table, from: u32) -> Option<(Page, Details)> {
+        let read = move |dispatch: &mut Dispatch, now| {
+            let page = dispatch.page(table, from, now);
+            let details = dispatch.details(&page.rows);
+            (page, details)
+        };
+        self.call(shard, read).await
     }
 
     /// Has a shard make a change; whether it could.
@@ -198,6 +172,7 @@ impl Shards {
     }
 
     async fn all_rows(&self, table: Table) -> Collected {
+        let mut details = Details::default();
         let mut all = match table {
             Table::Router => Rows::Router(Box::default()),
             Table::Links => Rows::Links(Vec::new()),
@@ -207,17 +182,18 @@ impl Shards {
         for shard in 0..self.len() {
             let mut from = Some(0);
             while let Some(at) = from {
-                let Some(Page { rows, next }) = self.page(shard, table, at).await else { break };
+                let Some((Page { rows, next }, more)) = self.page(shard, table, at).await else { break };
                 add(&mut all, rows);
+                details.merge(more);
                 from = next;
             }
         }
         match all {
-            Rows::Router(row) => Collected::Router(Rc::from(row)),
-            Rows::Links(rows) => Collected::Links(rows.into()),
+            Rows::Router(row) => Collected::Router(Rc::from(row), details.router),
+            Rows::Links(rows) => Collected::Links(rows.into(), details.into()),
             Rows::Addresses(mut rows) => {
                 merge_served(&mut rows);
-                Collected::Addresses(rows.into())
+                Collected::Addresses(rows.into(), details.into())
             }
             Rows::Connections(mut rows) => {
                 rows.sort_unstable_by_key(|row| row.number);
@@ -253,25 +229,18 @@ fn add(all: &mut Rows, more: Rows) {
     }
 }
 
-/// Addresses that the router serves itself are on every shard: they are one.
+/// Merges the rows of addresses that exist on every shard: those that the router serves itself, and other routers.
 fn merge_served(rows: &mut Vec<AddressRow>) {
     let mut first: HashMap<String, usize> = HashMap::new();
-    let mut at = 0;
-    while at < rows.len() {
-        if rows[at].in_process == 0 {
-            at += 1;
-            continue;
-        }
-        match first.get(&rows[at].key).copied() {
-            None => {
-                first.insert(rows[at].key.clone(), at);
-                at += 1;
-            }
-            Some(known) => {
-                let other = rows.remove(at);
-                rows[known].counters.add(&other.counters);
-                rows[known].senders += other.senders;
+    for row in std::mem::take(rows) {
+        if row.in_process > 0 || !row.key.starts_with('M') {
+            let index = *first.entry(row.key.clone()).or_insert(rows.len());
+            if let Some(known) = rows.get_mut(index) {
+                known.counters.add(&row.counters);
+                known.senders += row.senders;
+                continue;
             }
         }
+        rows.push(row);
     }
 }

@@ -24,6 +24,7 @@ mod batch;
 mod commands;
 mod connections;
 mod connector;
+pub(crate) mod details;
 mod direct;
 mod envelope;
 mod events;

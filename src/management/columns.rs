@@ -1,32 +1,71 @@
 //! What rows show: for each attribute of an operational entity its type, and how a row gives its value.
-//!
-//! Figures of things that this router doesn't have (link routes, other routers, waypoints) are 0, or null.
 
 use super::out::Out;
 use super::query::Figures;
 use super::schema::{Attribute, Type};
+use crate::dispatch::details::{AddressDetails, LinkDetails, RouterDetails};
 use crate::dispatch::{self, ConnectionRow, LinkRow, RouterRow};
 use crate::routing::{self, AddressRow, Treatment};
 use crate::wire::value::{Map, Value};
 
 /// An attribute of rows of a kind. `put` writes one value.
-pub struct Column<R> {
+pub struct Column<R, D = ()> {
     pub attribute: Attribute,
-    pub put: fn(&R, &mut Out),
+    put: Put<R, D>,
 }
 
-const fn column<R>(name: &'static str, kind: Type, put: fn(&R, &mut Out), description: &'static str) -> Column<R> {
-    Column { attribute: Attribute::told(name, kind, description), put }
+enum Put<R, D> {
+    Row(fn(&R, &mut Out)),
+    Details(fn(&R, &D, &mut Out)),
+}
+
+impl<R, D: Default> Column<R, D> {
+    /// Writes the value of a row. `details` is `None` where they are all defaults.
+    pub fn put(&self, row: &R, details: Option<&D>, out: &mut Out) {
+        match self.put {
+            Put::Row(put) => put(row, out),
+            Put::Details(put) => put(row, details.unwrap_or(&D::default()), out),
+        }
+    }
+}
+
+/// A column that reads the row's details.
+const fn detail<R, D>(
+    name: &'static str,
+    kind: Type,
+    put: fn(&R, &D, &mut Out),
+    description: &'static str,
+) -> Column<R, D> {
+    Column { attribute: Attribute::told(name, kind, description), put: Put::Details(put) }
+}
+
+/// A counter or gauge that reads the row's details.
+const fn detail_figure<R, D>(name: &'static str, put: fn(&R, &D, &mut Out), description: &'static str) -> Column<R, D> {
+    Column { attribute: Attribute::told(name, Type::Integer, description).graphed(), put: Put::Details(put) }
+}
+
+const fn column<R, D>(
+    name: &'static str,
+    kind: Type,
+    put: fn(&R, &mut Out),
+    description: &'static str,
+) -> Column<R, D> {
+    Column { attribute: Attribute::told(name, kind, description), put: Put::Row(put) }
 }
 
 /// What UPDATE may change.
-const fn changed<R>(name: &'static str, kind: Type, put: fn(&R, &mut Out), description: &'static str) -> Column<R> {
-    Column { attribute: Attribute::told(name, kind, description).updated(), put }
+const fn changed<R, D>(
+    name: &'static str,
+    kind: Type,
+    put: fn(&R, &mut Out),
+    description: &'static str,
+) -> Column<R, D> {
+    Column { attribute: Attribute::told(name, kind, description).updated(), put: Put::Row(put) }
 }
 
 /// A figure that goes up and down, or only up: worth a graph.
-const fn figure<R>(name: &'static str, put: fn(&R, &mut Out), description: &'static str) -> Column<R> {
-    Column { attribute: Attribute::told(name, Type::Integer, description).graphed(), put }
+const fn figure<R, D>(name: &'static str, put: fn(&R, &mut Out), description: &'static str) -> Column<R, D> {
+    Column { attribute: Attribute::told(name, Type::Integer, description).graphed(), put: Put::Row(put) }
 }
 
 /// What there is none of here.
@@ -56,7 +95,7 @@ const DIRECTIONS: Type = Type::Choice(&["in", "out"]);
 use Type::{Boolean, Choice, Integer, List, Text};
 
 #[rustfmt::skip]
-pub const ROUTER: &[Column<Figures>] = &[
+pub const ROUTER: &[Column<Figures, RouterDetails>] = &[
     column("id", Text, |f, out| out.text(&f.id), "The router's own id"),
     column("mode", Choice(&["standalone", "interior", "edge"]), |f, out| out.text(f.mode), "Alone, a node of a network, or at its edge"),
     column("area", Text, |_, out| out.text("0"), "The area of the network; always 0"),
@@ -64,9 +103,9 @@ pub const ROUTER: &[Column<Figures>] = &[
     column("metadata", Text, |f, out| out.or_null(f.metadata.as_deref(), Out::text), "Words about the router, of its configuration"),
     figure("addrCount", |f, out| out.ulong(f.row.addresses + f.row.served_addresses), "Addresses that somebody uses"),
     figure("linkCount", |f, out| out.ulong(f.row.links), "Attached links"),
-    figure("nodeCount", none, "Other routers of the network"),
-    figure("linkRouteCount", none, "Link routes"),
-    figure("autoLinkCount", none, "Auto links"),
+    detail_figure("nodeCount", |_, more, out| out.ulong(more.nodes), "Other routers of the network"),
+    detail_figure("linkRouteCount", |_, more, out| out.ulong(more.link_routes), "Link routes"),
+    detail_figure("autoLinkCount", |_, more, out| out.ulong(more.auto_links), "Auto links"),
     figure("connectionCount", |f, out| out.ulong(f.row.connections), "Open connections"),
     figure("presettledDeliveries", |f, out| out.ulong(f.row.counters.presettled), "Deliveries that arrived settled"),
     figure("droppedPresettledDeliveries", |f, out| out.ulong(f.row.counters.dropped_presettled), "Of these, the ones that reached nobody"),
@@ -80,10 +119,10 @@ pub const ROUTER: &[Column<Figures>] = &[
     figure("deliveriesStuckNow", |f, out| out.ulong(f.row.counters.stuck_now()), "Deliveries older than 10 s that are still in the router"),
     figure("deliveriesIngress", |f, out| out.ulong(f.row.counters.deliveries), "Deliveries from clients"),
     figure("deliveriesEgress", |f, out| out.ulong(f.row.counters.egress), "Deliveries to clients, copies of a multicast each"),
-    figure("deliveriesTransit", none, "Deliveries from routers to routers"),
-    figure("deliveriesIngressRouteContainer", none, "Deliveries from route containers"),
-    figure("deliveriesEgressRouteContainer", none, "Deliveries to route containers"),
-    figure("deliveriesRedirectedToFallback", none, "Deliveries to fallback destinations"),
+    detail_figure("deliveriesTransit", |_, more, out| out.ulong(more.traffic.transit), "Deliveries from routers to routers"),
+    detail_figure("deliveriesIngressRouteContainer", |_, more, out| out.ulong(more.traffic.ingress_route_container), "Deliveries from route containers"),
+    detail_figure("deliveriesEgressRouteContainer", |_, more, out| out.ulong(more.traffic.egress_route_container), "Deliveries to route containers"),
+    detail_figure("deliveriesRedirectedToFallback", |_, more, out| out.ulong(more.traffic.redirected_to_fallback), "Deliveries to fallback destinations"),
     figure("linksBlocked", |f, out| out.ulong(f.links_blocked), "Links without credit for more than 10 s"),
     figure("uptimeSeconds", |f, out| out.uint(f.uptime_seconds), "Seconds since the start"),
     figure("memoryUsage", |f, out| out.or_null(f.memory_bytes, Out::ulong), "Virtual memory of the process, in bytes"),
@@ -92,26 +131,26 @@ pub const ROUTER: &[Column<Figures>] = &[
 ];
 
 #[rustfmt::skip]
-pub const ADDRESS: &[Column<AddressRow>] = &[
+pub const ADDRESS: &[Column<AddressRow, AddressDetails>] = &[
     column("key", Text, |row, out| out.text(&row.key), "Class and phase, then the address"),
-    column("distribution", Choice(&["flood", "multicast", "closest", "balanced", "linkBalanced", "unavailable"]),
-        |row, out| out.text(treatment(row.treatment)), "How consumers are chosen"),
+    detail("distribution", Choice(&["flood", "multicast", "closest", "balanced", "linkBalanced", "unavailable"]),
+        |row, more, out| out.text(more.distribution.unwrap_or(treatment(row.treatment))), "How consumers are chosen"),
     figure("inProcess", |row, out| out.uint(row.in_process), "Consumers in the router itself"),
     figure("subscriberCount", |row, out| out.uint(row.consumers - row.in_process), "Consumers' links"),
-    figure("remoteCount", none, "Other routers with consumers"),
-    figure("containerCount", none, "Route containers"),
-    column("remoteHostRouters", List, |_, out| out.list::<()>([], |_, ()| {}), "Other routers with consumers, by id"),
+    detail_figure("remoteCount", |_, more, out| out.ulong(more.remote_routers.len() as u64), "Other routers with consumers"),
+    detail_figure("containerCount", |_, more, out| out.ulong(more.containers.into()), "Route containers"),
+    detail("remoteHostRouters", List, |_, more, out| out.list(&more.remote_routers, |out, id| out.text(id)), "Other routers with consumers, by id"),
     figure("deliveriesIngress", |row, out| out.ulong(row.counters.deliveries), "Deliveries from clients"),
     figure("deliveriesEgress", |row, out| out.ulong(row.counters.egress), "Deliveries to clients, copies of a multicast each"),
-    figure("deliveriesTransit", none, "Deliveries from routers to routers"),
+    detail_figure("deliveriesTransit", |_, more, out| out.ulong(more.traffic.transit), "Deliveries from routers to routers"),
     figure("deliveriesToContainer", |row, out| out.ulong(if row.in_process > 0 { row.counters.egress } else { 0 }), "Deliveries to the router itself"),
     figure("deliveriesFromContainer", none, "Deliveries from the router itself"),
-    figure("deliveriesEgressRouteContainer", none, "Deliveries to route containers"),
-    figure("deliveriesIngressRouteContainer", none, "Deliveries from route containers"),
+    detail_figure("deliveriesEgressRouteContainer", |_, more, out| out.ulong(more.traffic.egress_route_container), "Deliveries to route containers"),
+    detail_figure("deliveriesIngressRouteContainer", |_, more, out| out.ulong(more.traffic.ingress_route_container), "Deliveries from route containers"),
     column("transitOutstanding", List, null, "Outstanding deliveries by router"),
     figure("trackedDeliveries", |row, out| out.long(row.depth_messages as i64), "Deliveries that are in the router"),
     column("priority", Integer, |row, out| out.int(row.attributes.priority.map_or(-1, i32::from)), "Priority of its messages; -1: their own"),
-    figure("deliveriesRedirectedToFallback", none, "Deliveries to fallback destinations"),
+    detail_figure("deliveriesRedirectedToFallback", |_, more, out| out.ulong(more.traffic.redirected_to_fallback), "Deliveries to fallback destinations"),
     figure("ingressRate", |row, out| out.uint(row.ingress_rate), "Deliveries from clients a second, over the last seconds"),
     figure("egressRate", |row, out| out.uint(row.egress_rate), "Deliveries to clients a second, over the last seconds"),
     figure("deliveriesDelayed1Sec", |row, out| out.ulong(row.counters.delayed_1s), "Deliveries that were here for more than 1 s"),
@@ -143,13 +182,13 @@ pub const ADDRESS: &[Column<AddressRow>] = &[
 ];
 
 #[rustfmt::skip]
-pub const LINK: &[Column<LinkRow>] = &[
+pub const LINK: &[Column<LinkRow, LinkDetails>] = &[
     column("linkName", Text, |row, out| out.text(&row.name), "The link's name, of its peer"),
-    column("linkType", Choice(&["endpoint", "router-control", "inter-router", "edge-downlink"]), |_, out| out.text("endpoint"), "What is at the other end"),
+    detail("linkType", Choice(&["endpoint", "router-control", "inter-router", "edge-downlink"]), |_, more, out| out.text(more.link_type.unwrap_or("endpoint")), "What is at the other end"),
     column("linkDir", DIRECTIONS, |row, out| out.text(row.routing.direction.word()), "in from a sender, out to a consumer"),
     column("owningAddr", Text, |row, out| out.or_null(row.routing.address.as_deref(), Out::text), "The address's key; none of an anonymous sender"),
     column("capacity", Integer, |row, out| out.uint(row.routing.capacity), "The listener's linkCapacity"),
-    column("peer", Text, null, "Of a routed link: the other half"),
+    detail("peer", Text, |_, more, out| out.or_null(more.peer, |out, peer| out.text(&peer.to_string())), "Of a routed link: the other half"),
     figure("undeliveredCount", |row, out| out.ulong(row.routing.undelivered.into()), "Deliveries that wait for the link"),
     figure("unsettledCount", |row, out| out.ulong(row.routing.unsettled.into()), "Deliveries that aren't settled"),
     figure("deliveryCount", |row, out| out.ulong(row.routing.counters.deliveries), "Deliveries so far"),
@@ -167,7 +206,7 @@ pub const LINK: &[Column<LinkRow>] = &[
     figure("deliveriesStuck", |row, out| out.ulong(row.routing.counters.stuck), "Deliveries that were here for more than 10 s and not done with"),
     figure("deliveriesStuckNow", |row, out| out.ulong(row.routing.counters.stuck_now()), "Deliveries older than 10 s that are still in the router"),
     column("ingressHistogram", List, null, "Deliveries by the router that they came from"),
-    column("priority", Integer, |_, out| out.uint(4), "Priority of a link between routers"),
+    detail("priority", Integer, |_, more, out| out.uint(more.priority.map_or(4, u32::from)), "Priority of a link between routers"),
     figure("settleRate", |row, out| out.uint(row.routing.settle_rate), "Settled deliveries a second, over the last seconds"),
     figure("creditAvailable", |row, out| out.uint(row.routing.credit_available), "Credit that isn't used"),
     column("zeroCreditSeconds", Integer, |row, out| out.uint(row.routing.zero_credit_seconds), "Seconds without credit"),

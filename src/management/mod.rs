@@ -32,6 +32,7 @@ pub use change::{Change, Deleted, Made, RowChange, RowUpdate};
 pub use datum::Datum;
 pub(crate) use edit::{Edit, Plan};
 pub use message::{Envelope, Received, Request, Response, Status};
+pub(crate) use query::View;
 pub use query::{log_lines, Figures, LogLine, Query, RowRead, Snapshot, Wanted, Writer};
 pub use schema::Schema;
 

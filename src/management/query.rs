@@ -6,6 +6,7 @@ use super::message::{Response, Status};
 use super::out::{Open, Out};
 use super::schema::Source;
 use super::store::Entity;
+use crate::dispatch::details::{Details, RouterDetails};
 use crate::dispatch::{ConnectionRow, LinkRow, RouterRow, Table};
 use crate::log::{Level, Module};
 use crate::routing::AddressRow;
@@ -53,6 +54,31 @@ impl Snapshot {
             held(&self.links, |row| row.name.len() + row.routing.address.as_ref().map_or(0, String::len)),
             held(&self.connections, |row| row.facts.texts_len()),
         ]
+    }
+}
+
+/// A snapshot with the details of its rows.
+#[derive(Clone, Default)]
+pub(crate) struct View {
+    pub rows: Snapshot,
+    pub router_details: RouterDetails,
+    pub address_details: Rc<Details>,
+    pub link_details: Rc<Details>,
+}
+
+impl View {
+    /// As [`Snapshot::held`], including the details.
+    pub(crate) fn held(&self) -> [(*const (), usize); 3] {
+        let [mut addresses, mut links, connections] = self.rows.held();
+        addresses.1 += self.address_details.heap_bytes();
+        links.1 += self.link_details.heap_bytes();
+        [addresses, links, connections]
+    }
+}
+
+impl From<Snapshot> for View {
+    fn from(rows: Snapshot) -> View {
+        View { rows, ..View::default() }
     }
 }
 
@@ -168,7 +194,7 @@ fn all_names<'a>(agent: &'a Agent, types: &[usize]) -> Vec<&'a str> {
     names
 }
 
-fn position<R>(columns: &[Column<R>], name: &str) -> Option<usize> {
+fn position<R, D>(columns: &[Column<R, D>], name: &str) -> Option<usize> {
     columns.iter().position(|column| column.attribute.name == name)
 }
 
@@ -196,20 +222,21 @@ fn cell(agent: &Agent, number: usize, name: &str) -> Cell {
 /// Rows of one type.
 enum Rows<'a> {
     Stored(Vec<&'a Entity>),
-    Router(&'a Figures, Option<&'a Entity>),
-    Addresses(&'a [AddressRow]),
-    Links(&'a [LinkRow]),
+    Router(&'a View, Option<&'a Entity>),
+    Addresses(&'a [AddressRow], &'a Details),
+    Links(&'a [LinkRow], &'a Details),
     Connections(&'a [ConnectionRow]),
     LogCounts(&'a LogCounts),
     Allocators(Vec<Allocated>),
 }
 
 impl<'a> Rows<'a> {
-    fn of(agent: &'a Agent, snapshot: &'a Snapshot, number: usize) -> Rows<'a> {
+    fn of(agent: &'a Agent, view: &'a View, number: usize) -> Rows<'a> {
+        let snapshot = &view.rows;
         match agent.schema().get(number).source {
-            Source::Router => Rows::Router(&snapshot.router, agent.entities_of(number).next()),
-            Source::Addresses => Rows::Addresses(&snapshot.addresses),
-            Source::Links => Rows::Links(&snapshot.links),
+            Source::Router => Rows::Router(view, agent.entities_of(number).next()),
+            Source::Addresses => Rows::Addresses(&snapshot.addresses, &view.address_details),
+            Source::Links => Rows::Links(&snapshot.links, &view.link_details),
             Source::Connections => Rows::Connections(&snapshot.connections),
             Source::LogCounts => Rows::LogCounts(&snapshot.log_counts),
             Source::Stored => Rows::Stored(agent.entities_of(number).collect()),
@@ -222,8 +249,8 @@ impl<'a> Rows<'a> {
         match self {
             Rows::Stored(entities) => entities.len(),
             Rows::Router(..) => 1,
-            Rows::Addresses(rows) => rows.len(),
-            Rows::Links(rows) => rows.len(),
+            Rows::Addresses(rows, _) => rows.len(),
+            Rows::Links(rows, _) => rows.len(),
             Rows::Connections(rows) => rows.len(),
             Rows::LogCounts(rows) => rows.len(),
             Rows::Allocators(rows) => rows.len(),
@@ -255,25 +282,31 @@ impl<'a> Rows<'a> {
                     _ => entity.put(kind, name, out),
                 }
             }
-            (Rows::Router(figures, _), Cell::Name) => with_type(out, &figures.id),
-            (Rows::Router(figures, _), Cell::Identity) => {
-                with_type(out, if mixed { &figures.id } else { "1" });
+            (Rows::Router(view, _), Cell::Name) => with_type(out, &view.rows.router.id),
+            (Rows::Router(view, _), Cell::Identity) => {
+                with_type(out, if mixed { &view.rows.router.id } else { "1" });
             }
-            (Rows::Router(figures, _), Cell::Column(column)) => (columns::ROUTER[column].put)(figures, out),
+            (Rows::Router(view, _), Cell::Column(column)) => {
+                columns::ROUTER[column].put(&view.rows.router, Some(&view.router_details), out)
+            }
             (Rows::Router(_, entity), _) => match entity {
                 Some(entity) => entity.put(kind, name, out),
                 None => out.null(),
             },
-            (Rows::Addresses(rows), Cell::Column(column)) => (columns::ADDRESS[column].put)(&rows[at], out),
-            (Rows::Addresses(rows), _) => with_type(out, &rows[at].key),
-            (Rows::Links(rows), Cell::Column(column)) => (columns::LINK[column].put)(&rows[at], out),
-            (Rows::Links(rows), Cell::Name) if !mixed => out.text(&rows[at].name),
-            (Rows::Links(rows), _) => with_type(out, &link_identity(&rows[at])),
-            (Rows::Connections(rows), Cell::Column(column)) => (columns::CONNECTION[column].put)(&rows[at], out),
+            (Rows::Addresses(rows, details), Cell::Column(column)) => {
+                columns::ADDRESS[column].put(&rows[at], details.addresses.get(&rows[at].key), out)
+            }
+            (Rows::Addresses(rows, _), _) => with_type(out, &rows[at].key),
+            (Rows::Links(rows, details), Cell::Column(column)) => {
+                columns::LINK[column].put(&rows[at], details.links.get(&rows[at].number), out)
+            }
+            (Rows::Links(rows, _), Cell::Name) if !mixed => out.text(&rows[at].name),
+            (Rows::Links(rows, _), _) => with_type(out, &link_identity(&rows[at])),
+            (Rows::Connections(rows), Cell::Column(column)) => columns::CONNECTION[column].put(&rows[at], None, out),
             (Rows::Connections(rows), Cell::Name) => out.text(&format!("connection/{}", rows[at].facts.host)),
             (Rows::Connections(rows), _) => out.text(&rows[at].number.to_string()),
             (Rows::LogCounts(rows), Cell::Column(level)) => out.ulong(rows[at].1.get(level).copied().unwrap_or(0)),
-            (Rows::Allocators(rows), Cell::Column(column)) => (columns::ALLOCATOR[column].put)(&rows[at], out),
+            (Rows::Allocators(rows), Cell::Column(column)) => columns::ALLOCATOR[column].put(&rows[at], None, out),
             (Rows::Allocators(rows), _) => out.text(&format!("allocator/{}", rows[at].kind)),
             (Rows::LogCounts(rows), _) => out.text(&format!("logStats/{}", rows[at].0.name())),
         }
@@ -310,10 +343,15 @@ impl Writer {
 
     /// Writes some more rows; false: these were the last.
     pub fn go_on(&mut self, agent: &Agent, snapshot: &Snapshot) -> bool {
+        self.write_rows(agent, &snapshot.clone().into())
+    }
+
+    /// As [`Writer::go_on`], with the details of the rows.
+    pub(crate) fn write_rows(&mut self, agent: &Agent, view: &View) -> bool {
         let query = &self.query;
         let mut left = ROWS_AT_ONCE;
         while let Some((number, cells)) = query.types.get(self.at.0) {
-            let rows = Rows::of(agent, snapshot, *number);
+            let rows = Rows::of(agent, view, *number);
             while self.at.1 < rows.len() {
                 if self.results.count as usize == query.count {
                     return false;
@@ -448,7 +486,12 @@ impl RowRead {
 
     /// The answer, from what `narrow` left.
     pub fn answer(&self, agent: &Agent, snapshot: &Snapshot) -> Response {
-        let rows = Rows::of(agent, snapshot, self.kind);
+        self.respond(agent, &snapshot.clone().into())
+    }
+
+    /// As [`RowRead::answer`], with the details of the row.
+    pub(crate) fn respond(&self, agent: &Agent, view: &View) -> Response {
+        let rows = Rows::of(agent, view, self.kind);
         let names = agent.shown(self.kind);
         let cells: Vec<Cell> = names.iter().map(|name| cell(agent, self.kind, name)).collect();
         let mut out = Out::default();

@@ -445,6 +445,6 @@ impl Schema {
     }
 }
 
-fn attributes<R>(columns: &[columns::Column<R>]) -> Vec<Attribute> {
+fn attributes<R, D>(columns: &[columns::Column<R, D>]) -> Vec<Attribute> {
     columns.iter().map(|column| column.attribute.clone()).collect()
 }

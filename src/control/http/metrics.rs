@@ -6,6 +6,7 @@
 use super::process::Process;
 use super::text::{self, Kind, Seconds, Text};
 use crate::control::tls::Expiry;
+use crate::dispatch::details::RouterDetails;
 use crate::dispatch::RouterRow;
 use crate::routing::{AddressRow, Spread, Unit, SPREAD_BOUNDS_MICROSECONDS};
 use Kind::{Counter, Gauge, Histogram, Summary, Untyped};
@@ -22,6 +23,7 @@ const LATENCY_SAMPLES: usize = 5;
 /// Everything that is shown.
 pub struct Figures<'a> {
     pub router: &'a RouterRow,
+    pub details: RouterDetails,
     pub links_blocked: u64,
     pub addresses: &'a [AddressRow],
     pub process: Process,
@@ -86,18 +88,18 @@ fn certificates(text: &mut Text, expiries: &[Expiry]) {
     }
 }
 
-/// `qdrouterd`'s names. There are no links to other routers or route containers, no fallback and no other routers yet, so
-/// what counts these is 0.
+/// `qdrouterd`'s names.
 fn peers_names(text: &mut Text, figures: &Figures<'_>) {
     let (router, counters) = (figures.router, &figures.router.counters);
+    let (details, traffic) = (&figures.details, &figures.details.traffic);
     // They may fall, whatever their names say.
     let states: [(&str, &str, u64); 8] = [
         ("connections", "Open connections.", router.connections),
         ("links", "Attached links.", router.links),
         ("addresses", "Addresses in use.", router.addresses),
-        ("routers", "Other routers in the network.", 0),
-        ("link_routes", "Active link routes.", 0),
-        ("auto_links", "Active autolinks.", 0),
+        ("routers", "Other routers in the network.", details.nodes),
+        ("link_routes", "Active link routes.", details.link_routes),
+        ("auto_links", "Active autolinks.", details.auto_links),
         ("deliveries_stuck", "Deliveries that were in the router for ten seconds.", counters.stuck),
         ("links_blocked", "Links without credit for ten seconds or longer.", figures.links_blocked),
     ];
@@ -113,12 +115,16 @@ fn peers_names(text: &mut Text, figures: &Figures<'_>) {
         ("modified_deliveries", "Deliveries with the outcome modified.", counters.modified),
         ("deliveries_ingress", "Deliveries from clients.", counters.deliveries),
         ("deliveries_egress", "Deliveries to clients.", counters.egress),
-        ("deliveries_transit", "Deliveries to other routers.", 0),
-        ("deliveries_ingress_route_container", "Deliveries from route containers.", 0),
-        ("deliveries_egress_route_container", "Deliveries to route containers.", 0),
+        ("deliveries_transit", "Deliveries to other routers.", traffic.transit),
+        ("deliveries_ingress_route_container", "Deliveries from route containers.", traffic.ingress_route_container),
+        ("deliveries_egress_route_container", "Deliveries to route containers.", traffic.egress_route_container),
         ("deliveries_delayed_1sec", "Deliveries that took from one second to ten.", counters.delayed_1s),
         ("deliveries_delayed_10sec", "Deliveries that took ten seconds or longer.", counters.delayed_10s),
-        ("deliveries_redirected_to_fallback", "Deliveries that went to a fallback address.", 0),
+        (
+            "deliveries_redirected_to_fallback",
+            "Deliveries that went to a fallback address.",
+            traffic.redirected_to_fallback,
+        ),
     ];
     for (name, help, value) in counts {
         text.single(&format!("qdr_{name}_total"), Counter, help, value);

@@ -24,6 +24,7 @@ use super::report::Reporter;
 use super::shards::{Collected, Shards};
 use super::tls::Profiles;
 use crate::config::{Configured, ListenerConfig};
+use crate::dispatch::details::RouterDetails;
 use crate::dispatch::{RouterRow, Table};
 use crate::engine;
 use crate::shard::{Acceptance, Endpoint};
@@ -205,11 +206,11 @@ impl Http {
         is_fresh || self.router().await.is_some()
     }
 
-    async fn router(&self) -> Option<Rc<RouterRow>> {
+    async fn router(&self) -> Option<(Rc<RouterRow>, RouterDetails)> {
         match in_time(self.shards.collect(Table::Router)).await? {
-            Collected::Router(row) => {
+            Collected::Router(row, details) => {
                 self.healthy_at.set(Some(Instant::now()));
-                Some(row)
+                Some((row, details))
             }
             _ => None,
         }
@@ -222,16 +223,17 @@ impl Http {
         if let Some((_, text)) = kept.as_ref().filter(|(made, _)| made.elapsed() < FRESH) {
             return Some(text.clone());
         }
-        let Collected::Addresses(addresses) = in_time(self.shards.collect(Table::Addresses)).await? else {
+        let Collected::Addresses(addresses, _) = in_time(self.shards.collect(Table::Addresses)).await? else {
             return None;
         };
-        let Collected::Links(links) = in_time(self.shards.collect(Table::Links)).await? else { return None };
+        let Collected::Links(links, _) = in_time(self.shards.collect(Table::Links)).await? else { return None };
         // Behind the addresses, whose reading completes the times of all.
-        let router = self.router().await?;
+        let (router, details) = self.router().await?;
         let links_blocked = links.iter().filter(|row| row.routing.is_blocked()).count() as u64;
         let process = Process::read(self.started, self.io);
         let figures = Figures {
             router: &router,
+            details,
             links_blocked,
             addresses: &addresses,
             expiries: self.profiles.expiries(),

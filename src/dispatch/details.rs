@@ -1,0 +1,120 @@
+//! Management figures that the public row types have no field for.
+//!
+//! Each page of rows comes with its details. Only rows whose details differ from the default have an entry.
+
+use super::{Dispatch, LinkRow, Rows};
+use crate::routing::AddressRow;
+use std::collections::BTreeMap;
+
+/// Delivery counts that both the router and each address keep.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Traffic {
+    pub transit: u64,
+    pub ingress_route_container: u64,
+    pub egress_route_container: u64,
+    pub redirected_to_fallback: u64,
+}
+
+impl Traffic {
+    fn add(&mut self, other: &Traffic) {
+        self.transit += other.transit;
+        self.ingress_route_container += other.ingress_route_container;
+        self.egress_route_container += other.egress_route_container;
+        self.redirected_to_fallback += other.redirected_to_fallback;
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct RouterDetails {
+    pub traffic: Traffic,
+    /// Other routers in the network. Like the next two, it is the maximum over the shards and not their sum.
+    pub nodes: u64,
+    pub link_routes: u64,
+    pub auto_links: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct AddressDetails {
+    pub traffic: Traffic,
+    /// The ids of the other routers that have consumers.
+    pub remote_routers: Vec<String>,
+    pub containers: u32,
+    /// A distribution that [`crate::routing::Treatment`] cannot express.
+    pub distribution: Option<&'static str>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct LinkDetails {
+    /// `None` for an endpoint link.
+    pub link_type: Option<&'static str>,
+    pub priority: Option<u8>,
+    /// The number of a routed link's other half.
+    pub peer: Option<u64>,
+}
+
+/// The details of a page or of a whole table.
+#[derive(Debug, Default)]
+pub(crate) struct Details {
+    pub router: RouterDetails,
+    /// By address key.
+    pub addresses: BTreeMap<String, AddressDetails>,
+    /// By link number.
+    pub links: BTreeMap<u64, LinkDetails>,
+}
+
+impl Details {
+    /// Adds another page, of the same or another shard.
+    pub(crate) fn merge(&mut self, other: Details) {
+        let router = &mut self.router;
+        router.traffic.add(&other.router.traffic);
+        router.nodes = router.nodes.max(other.router.nodes);
+        router.link_routes = router.link_routes.max(other.router.link_routes);
+        router.auto_links = router.auto_links.max(other.router.auto_links);
+        self.links.extend(other.links);
+        for (key, address) in other.addresses {
+            self.addresses.entry(key).and_modify(|known| known.traffic.add(&address.traffic)).or_insert(address);
+        }
+    }
+
+    /// Estimates the heap memory in use, in bytes.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let address = |(key, details): (&String, &AddressDetails)| {
+            let routers: usize = details.remote_routers.iter().map(|id| size_of::<String>() + id.len()).sum();
+            size_of::<(String, AddressDetails)>() + key.len() + routers
+        };
+        self.addresses.iter().map(address).sum::<usize>() + self.links.len() * size_of::<(u64, LinkDetails)>()
+    }
+}
+
+impl Dispatch {
+    /// Returns the details of rows that [`Dispatch::page`] has just returned.
+    pub(crate) fn details(&self, rows: &Rows) -> Details {
+        let mut details = Details::default();
+        match rows {
+            Rows::Router(_) => details.router = self.router_details(),
+            Rows::Addresses(rows) => {
+                let all = rows.iter().map(|row| (row, self.address_details(row)));
+                let set = all.filter(|(_, details)| *details != AddressDetails::default());
+                details.addresses = set.map(|(row, details)| (row.key.clone(), details)).collect();
+            }
+            Rows::Links(rows) => {
+                let all = rows.iter().map(|row| (row.number, self.link_details(row)));
+                details.links = all.filter(|(_, details)| *details != LinkDetails::default()).collect();
+            }
+            Rows::Connections(_) => {}
+        }
+        details
+    }
+
+    fn router_details(&self) -> RouterDetails {
+        RouterDetails::default()
+    }
+
+    fn address_details(&self, _row: &AddressRow) -> AddressDetails {
+        AddressDetails::default()
+    }
+
+    fn link_details(&self, _row: &LinkRow) -> LinkDetails {
+        LinkDetails::default()
+    }
+}
