@@ -27,8 +27,13 @@ const BUILD_LIMIT: Duration = Duration::from_secs(400);
 impl Client {
     /// Runs a scenario and fails with the program's words when it does.
     pub fn run(self, scenario: &str, router: &Router, address: &str) {
+        self.run_with(scenario, router.port, address, &[]);
+    }
+
+    /// As `run`, with the `AMQP_*` variables that tests/clients/README.md lists.
+    pub fn run_with(self, scenario: &str, port: u16, address: &str, environment: &[(&str, &str)]) {
         let mut command = self.command();
-        command.args([scenario, "127.0.0.1", &router.port.to_string(), address]);
+        command.args([scenario, "127.0.0.1", &port.to_string(), address]).envs(environment.iter().copied());
         run_to_end(&mut command, SCENARIO_LIMIT);
     }
 

@@ -5,9 +5,10 @@ python-proton gives a sender and a receiver of one address the same link name, a
 detaching: both are left as they are, since a router must live with them.
 """
 
+import os
 import sys
 
-from proton import Condition, Delivery, Link, Message, symbol
+from proton import Condition, Delivery, Link, Message, SSLDomain, symbol
 from proton.handlers import MessagingHandler
 from proton.reactor import AtLeastOnce, AtMostOnce, Container, LinkOption
 
@@ -22,6 +23,22 @@ def body_of(i):
 def message_of(i):
     # Inferred: bytes become a data section.
     return Message(id=i, body=body_of(i), inferred=True)
+
+
+def security(url: str) -> dict:
+    """Return the connection options that the AMQP_* variables select."""
+    get = os.environ.get
+    options = {"url": url, "allowed_mechs": get("AMQP_MECHANISM", "ANONYMOUS")}
+    if get("AMQP_USER"):
+        options.update(user=get("AMQP_USER"), password=get("AMQP_PASSWORD"), allow_insecure_mechs=True)
+    if get("AMQP_SCHEME") == "amqps":
+        domain = SSLDomain(SSLDomain.MODE_CLIENT)
+        domain.set_trusted_ca_db(get("AMQP_CA"))
+        domain.set_peer_authentication(SSLDomain.VERIFY_PEER_NAME)
+        if get("AMQP_CERT"):
+            domain.set_credentials(get("AMQP_CERT"), get("AMQP_KEY"), None)
+        options.update(url="amqps://" + url.removeprefix("amqp://"), ssl_domain=domain, sni="localhost")
+    return options
 
 
 class ReceiverSettlesSecond(LinkOption):
@@ -43,7 +60,7 @@ class Scenario(MessagingHandler):
     def on_start(self, event):
         self.container = event.container
         self.connection = event.container.connect(
-            self.url, reconnect=False, allowed_mechs="ANONYMOUS", max_frame_size=4096)
+            reconnect=False, max_frame_size=4096, **security(self.url))
         self.timer = event.container.schedule(self.max_seconds, self)
         self.began()
 

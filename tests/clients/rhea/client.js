@@ -39,8 +39,24 @@ function check(condition, why) {
     if (!condition) fail(why);
 }
 
+/** @returns {object} The connection options that the AMQP_* variables select. */
+function security() {
+    const { AMQP_SCHEME: scheme, AMQP_CA, AMQP_CERT, AMQP_KEY, AMQP_MECHANISM, AMQP_USER, AMQP_PASSWORD } = process.env;
+    const [ca, cert, key] = [AMQP_CA, AMQP_CERT, AMQP_KEY].map((file) => file && require('fs').readFileSync(file));
+    const options = { username: AMQP_USER || 'anonymous', password: AMQP_PASSWORD };
+    if (AMQP_MECHANISM === 'EXTERNAL') {
+        options.sasl_mechanisms = container.sasl.client_mechanisms();
+        options.sasl_mechanisms.enable_external();
+    }
+    if (scheme === 'ws' || scheme === 'wss') {
+        const connect = container.websocket_connect(require('ws'));
+        options.connection_details = connect(`${scheme}://${host}:${port}`, ['amqp'], { ca, cert, key });
+    }
+    return scheme === 'amqps' ? { ...options, transport: 'tls', servername: 'localhost', ca, cert, key } : options;
+}
+
 const connection = container.connect({
-    host, port: Number(port), username: 'anonymous', reconnect: false, max_frame_size: 4096, idle_time_out: 20000,
+    host, port: Number(port), ...security(), reconnect: false, max_frame_size: 4096, idle_time_out: 20000,
 });
 setTimeout(() => fail('time is over:'), LIMIT_MILLISECONDS).unref();
 for (const event of ['connection_error', 'session_error', 'sender_error', 'receiver_error']) {
@@ -239,9 +255,26 @@ function drain() {
     });
 }
 
+/** Sends messages to a TCP client, which sends each one back. */
+function echo() {
+    const count = 500;
+    let sent = 0, received = 0;
+    progress = () => `sent ${sent} received ${received}`;
+    const tcp = container.connect({ host, port: Number(process.env.AMQP_TCP_PORT), reconnect: false });
+    const back = tcp.open_sender(`${address}-back`);
+    tcp.open_receiver(address).on('message', ({ message }) => back.send(message));
+    connection.open_receiver(`${address}-back`).on('message', ({ message }) => {
+        check(bodyOf(received).equals(message.body.content), `the body of message ${received} is wrong`);
+        if (++received === count) finish(true, progress());
+    });
+    connection.open_sender(address).on('sendable', ({ sender }) => {
+        while (sender.sendable() && sent < count) sender.send(messageOf(sent++));
+    });
+}
+
 const scenarios = {
     transfer: () => transfer(10000, { snd_settle_mode: 0 }),
     presettled: () => transfer(1000, { snd_settle_mode: 1 }),
-    second, outcomes, request, drain,
+    second, outcomes, request, drain, echo,
 };
 scenarios[name]();

@@ -3,10 +3,11 @@
 //! It settles every message with a disposition of its own. Its API doesn't say how many credits a drain gave
 //! back, so it has no `drain` scenario.
 
+mod security;
+
 use fe2o3_amqp::connection::{Connection, ConnectionHandle};
 use fe2o3_amqp::link::delivery::Delivery;
 use fe2o3_amqp::link::receiver::CreditMode;
-use fe2o3_amqp::sasl_profile::SaslProfile;
 use fe2o3_amqp::session::{Session, SessionHandle};
 use fe2o3_amqp::{Receiver, Sender};
 use fe2o3_amqp_types::definitions::{self, ErrorCondition, Fields, ReceiverSettleMode, SenderSettleMode};
@@ -58,10 +59,12 @@ impl Peer {
     async fn open(host_and_port: &str, address: &str) -> Result<Peer, Failure> {
         let mut connection = Connection::builder()
             .container_id("fe2o3")
-            .sasl_profile(SaslProfile::Anonymous)
+            .sasl_profile(security::sasl_profile()?)
+            .native_tls_connector(security::tls_connector()?)
+            .domain("localhost")
             .max_frame_size(4096u32)
             .idle_time_out(20_000u32)
-            .open(&format!("amqp://{host_and_port}")[..])
+            .open(&format!("{}://{host_and_port}", security::scheme())[..])
             .await
             .map_err(named("open"))?;
         let session = Session::begin(&mut connection).await.map_err(named("begin"))?;
