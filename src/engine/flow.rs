@@ -254,7 +254,7 @@ impl Engine {
 
     /// A link's flow, with its session's windows.
     pub(super) fn write_link_flow(&mut self, link: LinkHandle, drained: bool) {
-        let Some(state) = self.links.get_mut(link) else { return };
+        let Some(state) = self.links.get_mut(link).filter(|link| !link.is_detaching()) else { return };
         let channel = state.channel;
         if let Some(Some(session)) = self.sessions.get_mut(usize::from(channel)) {
             session.demand.replace_credit(&mut state.credit_counted, state.credit);

@@ -129,9 +129,18 @@ fn on_transfer_first(
         Some(_) => return violation(fault::INVALID_FIELD, "a delivery-tag is longer than 32 bytes"),
         None => return violation(fault::INVALID_FIELD, "a delivery's first transfer has no delivery-tag"),
     }
-    if transfer.resume || transfer.state.is_some_and(is_transactional) {
+    if transfer.resume || transfer.state.is_some_and(is_transactional) && state.relay.is_none() {
         let why = if transfer.resume { "no delivery is resumed here" } else { "there are no transactions here" };
         return violation(fault::NOT_IMPLEMENTED, why);
+    }
+    if let Some(relay) = &mut state.relay {
+        if transfer.state.is_some_and(|state| state.len() > super::relay::STATE_BYTES_MAX) {
+            return violation(fault::INVALID_FIELD, "the transfer's state is too large");
+        }
+        relay.head = DeliveryHead::of(transfer);
+        if state.credit == 0 && relay.revoked > 0 {
+            (state.credit, relay.revoked) = (1, relay.revoked - 1);
+        }
     }
     if state.credit == 0 {
         return violation(fault::TRANSFER_LIMIT_EXCEEDED, "transfer beyond the link's credit");

@@ -77,6 +77,7 @@ pub(super) struct Link<S = Box<Sending>> {
     pub sending: Option<S>,
     /// What the peer's attach said, for the answer; gone with it. After `open_link`: the peer's reply.
     pub asked: Option<Box<AttachFields>>,
+    pub relay: Option<Box<super::relay::Relay>>,
 }
 
 /// A delivery that arrives in several frames.
@@ -134,6 +135,7 @@ impl Link {
             partial: None,
             sending: None,
             asked: None,
+            relay: None,
         }
     }
 
@@ -174,6 +176,12 @@ impl Link {
         Event::Credit { link, delivery_count: self.counted(), limit: self.limit, drain: self.drain }
     }
 
+    /// A relayed link whose detach is out: nothing more may be written for its handle.
+    #[inline]
+    pub(super) fn is_detaching(&self) -> bool {
+        self.relay.as_ref().is_some_and(|relay| relay.detach_sent)
+    }
+
     pub(super) fn role(&self) -> Role {
         match self.direction {
             Direction::Incoming => Role::Receiver,
@@ -208,6 +216,8 @@ impl Engine {
         };
         let name: Arc<str> = attach.name.into();
         let key = (name.clone(), attach.role.is_receiver());
+        // The previous link of this name must be gone before the new one is answered.
+        self.answer_detach(channel, &key, None);
         if let Some(&old) = self.names.get(&key) {
             let error = Error::new(fault::STOLEN, "another link of this name was attached");
             self.detach_link(old, true, Some(&error));
@@ -271,10 +281,12 @@ impl Engine {
                 let Some(local_handle) = self.links.get(link).map(|link| link.local_handle) else { return Ok(()) };
                 self.write_dispositions(channel);
                 self.write_unanswered_attach(link);
-                let answer = wire::Detach { handle: local_handle, closed: detach.closed, error: None };
-                self.write_frame(channel, &Performative::Detach(answer));
-                if let Some(session) = self.session_mut(channel) {
-                    session.give_local_handle(local_handle);
+                if !self.keep_detach(link, detach) {
+                    let answer = wire::Detach { handle: local_handle, closed: detach.closed, error: None };
+                    self.write_frame(channel, &Performative::Detach(answer));
+                    if let Some(session) = self.session_mut(channel) {
+                        session.give_local_handle(local_handle);
+                    }
                 }
                 self.forget_unsettled(link);
                 self.end_link(link, detach.closed, error);
@@ -341,11 +353,13 @@ impl Engine {
     fn write_detach(&mut self, link: LinkHandle, closed: bool, error: Option<&Error<'_>>) {
         let Some(state) = self.links.get(link).filter(|link| link.state != LinkState::Ended) else { return };
         let (channel, local_handle, remote_handle) = (state.channel, state.local_handle, state.remote_handle);
-        let is_pending = state.state == LinkState::Pending;
+        let (is_pending, is_detaching) = (state.state == LinkState::Pending, state.is_detaching());
         self.write_dispositions(channel);
         self.write_unanswered_attach(link);
         let detach = wire::Detach { handle: local_handle, closed, error: error.copied() };
-        self.write_frame(channel, &Performative::Detach(detach));
+        if !is_detaching {
+            self.write_frame(channel, &Performative::Detach(detach));
+        }
         if is_pending {
             return self.forget_pending(channel, link);
         }
@@ -364,7 +378,7 @@ impl Engine {
     }
 
     /// A detach has to follow an attach, also where the driver gave no answer yet.
-    fn write_unanswered_attach(&mut self, link: LinkHandle) {
+    pub(super) fn write_unanswered_attach(&mut self, link: LinkHandle) {
         let Some(state) = self.links.get_mut(link).filter(|link| link.state == LinkState::Announced) else { return };
         let asked = state.asked.take();
         let (source, target) = asked.map_or((None, None), |asked| (asked.source, asked.target));

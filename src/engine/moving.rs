@@ -60,7 +60,7 @@ impl<S> Link<S> {
             state, direction, token, channel, local_handle, remote_handle, name, flow_due, flow_pressing, ..
         } = self;
         let Link { drain, unsettled, delivery_count, credit, credit_untold, limit, flow_seen, .. } = self;
-        let Link { max_message_size, partial, asked, credit_counted, settles_second, .. } = self;
+        let Link { max_message_size, partial, asked, credit_counted, settles_second, relay, .. } = self;
         Link {
             state,
             direction,
@@ -85,6 +85,7 @@ impl<S> Link<S> {
             partial,
             sending: None,
             asked,
+            relay,
         }
     }
 }

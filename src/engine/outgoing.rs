@@ -141,7 +141,7 @@ fn has_place(session: &Session, bounds: Bounds) -> bool {
 
 /// Whether there is room for a delivery's first frame.
 #[inline]
-fn has_room(session: &Session, output: &Transmit, bounds: Bounds) -> bool {
+pub(super) fn has_room(session: &Session, output: &Transmit, bounds: Bounds) -> bool {
     session.remote_incoming_window > 0 && has_place(session, bounds) && output.len() < bounds.mark
 }
 
@@ -348,7 +348,7 @@ impl Engine {
     /// As `send`, for a delivery that doesn't go out in one frame at once.
     #[allow(clippy::too_many_arguments)]
     #[inline(never)]
-    fn send_slowly(
+    pub(super) fn send_slowly(
         &mut self,
         link: LinkHandle,
         channel: u16,
@@ -450,7 +450,7 @@ impl Engine {
 
 impl Engine {
     #[inline]
-    fn bounds(&self) -> Bounds {
+    pub(super) fn bounds(&self) -> Bounds {
         Bounds { mark: self.output_mark, unsettled_max: self.settings.unsettled_max }
     }
 
@@ -676,11 +676,13 @@ fn write_frame(wire: &mut Wire<'_>, link: LinkHandle, channel: u16, sending: &mu
             delivery_id
         }
     };
-    let tag = delivery_id.to_be_bytes();
+    let (tag, head) = (delivery_id.to_be_bytes(), state.relay.as_ref().map(|relay| &relay.head));
     let transfer = wire::Transfer {
         handle: state.local_handle,
         delivery_id: Some(delivery_id),
-        delivery_tag: first.then_some(&tag),
+        delivery_tag: first.then(|| head.map_or(&tag[..], DeliveryHead::tag)),
+        // Section 4.4.1: every frame of a transactional delivery names the transaction.
+        state: head.and_then(|head| head.state.as_deref()),
         message_format: first.then_some(sending.message_format),
         settled: sending.settled.then_some(true),
         more: !sending.complete && !sending.aborted,
@@ -736,7 +738,13 @@ fn write_whole(
 
 /// Gives a delivery its id and counts it against the credit.
 #[inline]
-fn number(session: &mut Session, state: &mut Link, link: LinkHandle, delivery: DeliveryId, settled: bool) -> u32 {
+pub(super) fn number(
+    session: &mut Session,
+    state: &mut Link,
+    link: LinkHandle,
+    delivery: DeliveryId,
+    settled: bool,
+) -> u32 {
     let delivery_id = session.next_delivery_id;
     session.next_delivery_id = delivery_id.wrapping_add(1);
     state.delivery_count = state.delivery_count.wrapping_add(1);
@@ -758,9 +766,6 @@ fn write_head(
 ) -> usize {
     let start = output.bytes.len();
     transfer.encode_frame(&mut output.bytes, channel, left);
-    if left + HEAD_BYTES_MAX <= max_frame_size {
-        return left;
-    }
     let head = output.bytes.len() - start;
     if left + head <= max_frame_size {
         return left;

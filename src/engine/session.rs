@@ -108,6 +108,7 @@ pub(super) struct Session {
     pub outgoing_index: OutgoingIndex,
 
     pub handles: Table<Slot>,
+    pub detaches: super::relay::Detaches,
     /// Handles below it were attached once, as far as the peer counts from 0.
     pub handles_used: u32,
     /// Of `handles`, the ones that we detached and the peer didn't yet.
@@ -170,6 +171,7 @@ impl Session {
             streams: 0,
             outgoing_index: OutgoingIndex::default(),
             handles: Table::new(),
+            detaches: Default::default(),
             handles_used: 0,
             detached: 0,
             remote_handle_max: begin.handle_max,

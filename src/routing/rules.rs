@@ -123,6 +123,11 @@ fn normal_form(matches: &AddressMatch) -> Result<Vec<&str>, String> {
 }
 
 impl AddressRules {
+    /// The one spelling that all equivalent prefixes and patterns share.
+    pub(crate) fn canonical(matches: &AddressMatch) -> Result<String, String> {
+        normal_form(matches).map(|tokens| tokens.join("/"))
+    }
+
     /// Builds the tree; two rules for the same addresses, or a rule that is empty, are refused.
     pub fn new(rules: Vec<AddressRule>) -> Result<AddressRules, RuleError> {
         let mut tree = AddressRules::default();

@@ -26,6 +26,12 @@ pub struct Whole {
 }
 
 impl Whole {
+    /// The tag, in the body that this was read from.
+    #[inline(always)]
+    pub(crate) fn tag<'a>(&self, body: &'a [u8]) -> &'a [u8] {
+        &body[self.tag_at + 2..][..self.tag_bytes]
+    }
+
     /// Reads the transfer at the begin of a frame's body, where it is such a one.
     #[inline(always)]
     pub fn read(body: &[u8]) -> Option<Whole> {
