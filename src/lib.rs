@@ -31,6 +31,8 @@ pub mod routing;
 
 pub mod topology;
 
+pub(crate) mod policy;
+
 pub mod dispatch;
 
 pub mod config;

@@ -30,13 +30,13 @@ pub struct ConnectOptions {
     /// SASL mechanisms that may be used, separated by commas or spaces
     #[arg(long, value_name = "SASL-MECHANISMS")]
     pub sasl_mechanisms: Option<String>,
-    /// User for SASL PLAIN
+    /// User for SASL PLAIN and SCRAM
     #[arg(long, value_name = "SASL-USERNAME")]
     pub sasl_username: Option<String>,
-    /// Password for SASL PLAIN
+    /// Password for SASL PLAIN and SCRAM
     #[arg(long, value_name = "SASL-PASSWORD")]
     pub sasl_password: Option<String>,
-    /// A file that holds the password for SASL PLAIN
+    /// A file that holds the password for SASL PLAIN and SCRAM
     #[arg(long, value_name = "SASL-PASSWORD-FILE")]
     pub sasl_password_file: Option<PathBuf>,
     /// The client's certificate, in PEM. Any --ssl option turns TLS on
@@ -147,7 +147,7 @@ impl Connection {
             idle_timeout: Duration::ZERO,
             ..Settings::default()
         };
-        let client = Client::new(settings, login.clone(), Time::ZERO);
+        let client = Client::new(settings, login.clone(), Time::ZERO).with_entropy(crate::control::entropy().ok());
         let buffer = vec![0; READ_BYTES].into_boxed_slice();
         Connection { client, login, stream, origin: Instant::now(), timeout, buffer }
     }

@@ -14,6 +14,7 @@ mod generate;
 mod hint;
 mod load;
 mod manage;
+mod passwd;
 mod paths;
 mod pid_file;
 mod serve;

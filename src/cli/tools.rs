@@ -4,6 +4,7 @@ use super::failure::Failure;
 use super::generate::{self, Generate};
 use super::load::{self, LoadArguments};
 use super::manage::{self, ManageArguments};
+use super::passwd::{self, PasswdArguments};
 use super::stat::{self, StatArguments};
 use super::top::{self, TopArguments};
 use clap::Subcommand;
@@ -18,6 +19,7 @@ pub enum Tool {
     Manage(Box<ManageArguments>),
     Top(Box<TopArguments>),
     Load(Box<LoadArguments>),
+    Passwd(PasswdArguments),
     /// Generate manual pages or shell completions
     #[command(subcommand)]
     Generate(Generate),
@@ -41,6 +43,7 @@ pub fn run(tool: Tool) -> ExitCode {
     let text = match tool {
         Tool::Stat(arguments) => stat::run(&arguments),
         Tool::Manage(arguments) => manage::run(&arguments),
+        Tool::Passwd(arguments) => passwd::run(&arguments),
         Tool::Top(arguments) => top::run(&arguments),
         Tool::Generate(what) => generate::run(&what),
         Tool::Load(arguments) => load::run(&arguments),

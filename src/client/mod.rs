@@ -40,9 +40,9 @@ impl Client {
         Client { engine, login, hostname, entropy: None, exchange: ClientExchange::default() }
     }
 
-    /// Enables SCRAM. `entropy` must be fresh random bytes for each connection.
-    pub fn with_entropy(self, entropy: [u8; 24]) -> Client {
-        Client { entropy: Some(entropy), ..self }
+    /// Enables SCRAM, which needs fresh random bytes for each connection.
+    pub fn with_entropy(self, entropy: Option<[u8; 24]>) -> Client {
+        Client { entropy, ..self }
     }
 
     /// The next event. The SASL exchange is answered here; all others are the caller's.

@@ -1,12 +1,10 @@
 //! What one attribute says about another, and one section about another, whether this version serves them or not.
 
 use super::check::Checked;
-use super::map::Map;
 use super::problem::{closest, Report};
-use super::schema::{self, did_you_mean};
-use super::section::Raw;
+use super::schema::did_you_mean;
 use super::types::{AddressConfig, AddressMatch, ListenerConfig, LogConfig};
-use super::value::{self, Value};
+use super::value::Value;
 use std::collections::HashMap;
 
 /// Properties of the open frame that the router itself gives.
@@ -18,6 +16,7 @@ const OWN_PROPERTY_PREFIXES: [&str; 2] = ["qd.", "x-opt-qd."];
 pub(super) fn check(sections: &[Checked], default_mode: &str, report: &mut Report) {
     single(sections, report);
     names_apart(sections, report);
+    super::security::check(sections, report);
     let mode = sections.iter().find(|section| section.entity.name == "router").and_then(|s| s.stated_choice("mode"));
     for section in sections {
         if matches!(section.entity.name, "listener" | "connector") {
@@ -35,7 +34,6 @@ pub(super) fn check(sections: &[Checked], default_mode: &str, report: &mut Repor
                 one_of(section, "containerId", "connection", report);
             }
             "autoLink" => auto_link(section, report),
-            "vhost" => groups(section, report),
             "sslProfile" | "authServicePlugin" | "exchange" if section.name().is_none() => {
                 section.error("", "'name' is needed: others refer to it", report);
             }
@@ -163,38 +161,6 @@ fn references(section: &Checked, sections: &[Checked], report: &mut Report) {
             section.error(attribute, format!("{attribute}: there is no {entity} '{name}'{suggestion}"), report);
         }
     }
-}
-
-/// A vhost's groups, each by the schema's entity of them.
-fn groups(section: &Checked, report: &mut Report) {
-    let Some(Value::Map(groups)) = section.stated("groups") else { return };
-    for (name, group) in groups {
-        let serde_json::Value::Object(group) = group else {
-            section.error("groups", format!("groups: '{name}' is not a map of attributes"), report);
-            continue;
-        };
-        for text in group_problems(group) {
-            section.error("groups", format!("groups: {name}: {text}"), report);
-        }
-    }
-}
-
-fn group_problems(group: &Map) -> Vec<String> {
-    let Some(entity) = schema::find("vhostUserGroupSettings") else { return Vec::new() };
-    let mut problems = Vec::new();
-    for (name, value) in group {
-        let result = schema::attribute_of(entity, name).and_then(|attribute| match Raw::from_json(value) {
-            Some(raw) => value::parse(attribute, &raw).map(|_| ()),
-            None => Err(format!("'{name}' can't be a list of lists or of maps")),
-        });
-        problems.extend(result.err());
-    }
-    for attribute in entity.attributes.iter().filter(|attribute| attribute.is_required) {
-        if !group.keys().any(|name| schema::is_same_name(attribute.name, name)) {
-            problems.push(format!("'{}' is needed", attribute.name));
-        }
-    }
-    problems
 }
 
 /// An address rule's tokens in the form that two equal rules share: `prefix: a/b` is `a/b/#`, and behind a `#`

@@ -3,7 +3,7 @@
 use super::across;
 use super::check::{self, Checked};
 use super::problem::{closest, Report};
-use super::schema::{self, did_you_mean, Unserved};
+use super::schema::{self, did_you_mean};
 use super::section::Section;
 use super::types::*;
 use super::value::Value;
@@ -118,7 +118,7 @@ fn flow(section: &Checked, base: Option<&FlowConfig>) -> FlowConfig {
 
 /// None: it stays closed, since what it promises isn't served.
 pub(super) fn listener(section: &Checked, report: &mut Report) -> Option<ListenerConfig> {
-    let sasl_mechanisms = sasl_mechanisms(section, report);
+    let sasl_mechanisms = sasl_mechanisms(section);
     if section.is_closed {
         return None;
     }
@@ -173,16 +173,13 @@ pub(super) fn listener(section: &Checked, report: &mut Report) -> Option<Listene
     })
 }
 
-/// The mechanisms that are offered. Whoever needn't authenticate may use ANONYMOUS, whatever else there is.
-fn sasl_mechanisms(section: &Checked, report: &mut Report) -> Vec<String> {
-    let unserved = Unserved { feature: "SASL beyond ANONYMOUS", instead: "it isn't offered", closes: false };
-    for mechanism in section.list("saslMechanisms").iter().map(|item| item.to_ascii_uppercase()) {
-        if mechanism != "ANONYMOUS" {
-            let what = format!("listener: saslMechanisms: {mechanism}");
-            report.unserved(section.line("saslMechanisms"), &what, &unserved);
-        }
+/// The configured mechanisms. If there are none, a running router adds to ANONYMOUS whatever it can check.
+fn sasl_mechanisms(section: &Checked) -> Vec<String> {
+    let configured = section.configured().sasl_mechanisms();
+    if configured.is_empty() {
+        return vec!["ANONYMOUS".to_string()];
     }
-    vec!["ANONYMOUS".to_string()]
+    configured
 }
 
 fn max_frame_size(section: &Checked, report: &mut Report) -> u32 {

@@ -25,6 +25,7 @@ mod map;
 mod problem;
 pub mod schema;
 mod section;
+mod security;
 mod tidy;
 mod tls;
 mod types;

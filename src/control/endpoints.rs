@@ -19,6 +19,7 @@ impl Services {
             role: section.text("role").and_then(|role| Role::from_name(&role)).unwrap_or_default(),
             cost: section.integer("cost").map_or(1, |cost| cost as u32),
             is_connector: section.entity == "connector",
+            access: self.access_rules(section)?,
             connector: None,
             login: (section.entity == "connector").then(|| login(section)),
             open_properties: open_properties(section)?,

@@ -108,6 +108,7 @@ impl Management {
         request: &management::Request,
         held: &mut Held<'m>,
     ) -> Response {
+        self.refresh_policy_statistics(request);
         let plan = self.agent.borrow_mut().plan(request);
         let step = match plan {
             Plan::Step(step) => step,
@@ -122,7 +123,10 @@ impl Management {
             Step::Query(query) => self.query(requester, query, held).await,
             Step::Read(read) => self.read(&read).await,
             Step::Change(change) => self.change(change).await,
-            Step::ChangeRow(change) => self.change_row(change).await,
+            Step::ChangeRow(change) => match self.authorize_row_change(connection, &change.what).await {
+                Ok(()) => self.change_row(change).await,
+                Err(refusal) => refusal,
+            },
             Step::Log(limit) => self.log_lines(limit),
         }
     }

@@ -16,6 +16,7 @@
 //! (sockets), `log` (writing it), `report` (what shards tell, in the words of the log), `shards` (asking them),
 //! `management` (answering requests), `http`.
 
+mod auth;
 mod change;
 mod connectors;
 mod endpoints;
@@ -29,6 +30,7 @@ pub mod log;
 mod management;
 mod memory;
 mod password;
+mod policy;
 mod refusals;
 mod report;
 mod services;
@@ -36,6 +38,7 @@ mod settings;
 mod shards;
 mod tls;
 
+pub(crate) use auth::entropy;
 pub(crate) use host::{CpuList, HostOptions};
 pub use listen::BindError;
 pub use log::LogError;

@@ -2,10 +2,12 @@
 //!
 //! This file only delegates. Each service keeps its state and logic in a module of its own.
 
+use super::auth::Auth;
 use super::connectors::Connectors;
 use super::interior::Interior;
 use super::log::Log;
 use super::management::Management;
+use super::policy::PolicyService;
 use super::refusals::Refusals;
 use super::tls::Profiles;
 use super::{ControlError, Overrides};
@@ -26,6 +28,8 @@ pub(super) struct Services {
     pub tls: Rc<Profiles>,
     pub connectors: Connectors,
     pub refusals: Refusals,
+    pub auth: Auth,
+    pub policy: PolicyService,
     pub interior: Option<Interior>,
 }
 
@@ -45,6 +49,8 @@ impl Services {
             tls: Rc::new(Profiles::load(config, log)?),
             connectors: Connectors::default(),
             refusals: Refusals::default(),
+            auth: Auth::new(config)?,
+            policy: PolicyService::new(config)?,
             interior: (mode == Mode::Interior).then(|| Interior::new(&config.router, router_id)),
         })
     }
@@ -61,16 +67,20 @@ impl Management {
     /// Spawns the services' tasks, once the shards run.
     pub(super) fn start_services(self: &Rc<Self>) {
         tokio::task::spawn_local(self.clone().run_topology());
+        self.start_policy();
         self.start_connectors();
     }
 
     /// Rereads the services' files, on SIGHUP or RELOAD. Each service logs its errors and returns them.
     pub(super) async fn reload_services(self: Rc<Self>) -> Vec<String> {
-        self.reload_tls().await
+        let mut errors = self.reload_tls().await;
+        errors.extend(self.reload_users().await.err());
+        errors
     }
 
-    pub(super) fn handle_notification(self: &Rc<Self>, _shard: ShardId, notification: Notification) {
+    pub(super) fn handle_notification(self: &Rc<Self>, shard: ShardId, notification: Notification) {
         match notification {
+            Notification::Access { id, number, event } => self.handle_access(shard, id, number, event),
             Notification::Warning(line) => self.reporter.borrow_mut().log().write(
                 crate::log::Module::RouterCore,
                 crate::log::Level::Warning,
@@ -90,6 +100,8 @@ impl Management {
     pub(super) async fn apply_edit(self: &Rc<Self>, edit: &Edit, _connection: u64) -> Result<(), Response> {
         match edit.section.entity {
             "sslProfile" => self.edit_ssl_profile(edit).await,
+            "authServicePlugin" => self.edit_auth_service(edit),
+            "vhost" => self.edit_vhost(edit).await,
             "connector" => self.edit_connector(edit),
             entity => Err(Response::error(Status::NotImplemented, format!("{entity} cannot be changed at run time"))),
         }

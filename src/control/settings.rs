@@ -15,7 +15,8 @@ use std::time::Duration;
 
 /// What only the other rooms can say of a configuration's being right. The line and what is wrong there.
 pub fn check(config: &Config) -> Result<(), (usize, String)> {
-    match router(config, "check", &Arc::default()).and(super::host::configured_cpus(config)) {
+    let access = super::auth::Auth::new(config).and_then(|_| super::policy::PolicyService::new(config));
+    match router(config, "check", &Arc::default()).and(access).and(super::host::configured_cpus(config)) {
         Err(ControlError::Configuration(line, text)) => Err((line, text)),
         _ => Ok(()),
     }

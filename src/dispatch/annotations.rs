@@ -68,10 +68,14 @@ impl Dispatch {
         &mut self,
         id: ConnectionId,
         link: (LinkHandle, LinkId),
-        mut held: Held,
+        held: Held,
         more: bool,
         now: Time,
     ) -> u64 {
+        let mut held = match self.check_user_id(id, link, held, more, now) {
+            Ok(held) => held,
+            Err(cost) => return cost,
+        };
         let verdict = self.take_annotations(id, &mut held, more);
         for scratch in [&mut self.annotations.value, &mut self.annotations.section] {
             scratch.clear();
@@ -117,8 +121,8 @@ impl Dispatch {
         Verdict::Pass
     }
 
-    /// A message whose annotations are wrong is rejected.
-    fn refuse(
+    /// Rejects a message that has invalid annotations or violates the policy.
+    pub(super) fn refuse(
         &mut self,
         id: ConnectionId,
         link: (LinkHandle, LinkId),
@@ -135,7 +139,7 @@ impl Dispatch {
             return self.refuse_elsewhere(id, link.0, owner, wire, settled, !more, why);
         }
         let arrival = Arrival { wire, message_format, settled, complete: !more, payload, to: None };
-        let state = rejected("amqp:invalid-field", why);
+        let state = rejected(super::access::condition_of(why), why);
         if let Some(delivery) = self.router.delivery_refused(link.1, arrival, state, now) {
             self.keep(id, wire, delivery);
         }

@@ -6,6 +6,7 @@ use super::{find, Dispatch, Peer};
 use crate::ids::{ConnectionId, DeliveryId, LinkHandle, LinkId, SessionNumber, WireDelivery};
 use crate::limits;
 use crate::payload::Payload;
+use crate::policy::AddressBuffer;
 use crate::routing::{rejected, Arrival};
 use crate::time::Time;
 use crate::wire::{message, WireError};
@@ -131,8 +132,12 @@ impl Dispatch {
             Some(found) => found,
             None => destination(&probe, !more, &mut scratch),
         };
+        let mut qualified = AddressBuffer::new();
         let (to, is_decodable) = match found {
-            Destination::Address(to) => (Some(to), true),
+            Destination::Address(to) => match self.authorize_destination(id, to, &mut qualified, now) {
+                Some(to) => (Some(to), true),
+                None => return self.refuse(id, (handle, link), held, more, super::access::FORBIDDEN_TARGET, now),
+            },
             Destination::Nowhere => (None, true),
             Destination::Undecodable => (None, false),
             // All of a connection's links together hold so much, whatever its windows are.

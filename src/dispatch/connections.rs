@@ -27,6 +27,8 @@ pub struct Facts {
     /// Management closed it.
     pub is_closing: bool,
     pub(crate) profile: Arc<Profile>,
+    /// What policy allows the connection. `None` is unrestricted.
+    pub(crate) access: Option<Arc<crate::policy::Access>>,
     /// The higher of the inter-router costs configured at the two ends.
     pub(crate) cost: u32,
     /// The peer is a Ringway router in an inter-router or edge role.

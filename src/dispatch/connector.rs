@@ -3,7 +3,6 @@
 use super::{find, Dispatch, Notification, Profile};
 use crate::engine::{self, RemoteError};
 use crate::ids::ConnectionId;
-use crate::outcome::Fault;
 use crate::time::Time;
 use crate::wire::PROTOCOL_HEADER_AMQP;
 use std::sync::Arc;
@@ -55,27 +54,6 @@ impl Dispatch {
         }
     }
 
-    /// Chooses one of the server's SASL mechanisms.
-    pub(super) fn sasl_mechanisms(&mut self, id: ConnectionId, offered: &[String]) {
-        let Some(peer) = find(&mut self.peers, id) else { return };
-        let login = peer.facts.profile.login.clone().unwrap_or_default();
-        let step = match login.begin(offered) {
-            Ok(step) => step,
-            Err(error) => return self.abort_login(id, &error.to_string()),
-        };
-        peer.facts.mechanism = Some(step.mechanism.into());
-        peer.facts.user = login.user.as_deref().map(Into::into);
-        let Some(engine) = self.engine(id) else { return };
-        let hostname = engine.settings().hostname.clone();
-        engine.sasl_init(step.mechanism, Some(&step.initial_response), hostname.as_deref());
-    }
-
-    pub(super) fn abort_login(&mut self, id: ConnectionId, reason: &str) {
-        if let Some(engine) = self.engine(id) {
-            engine.close(Some(&Fault::connection("amqp:unauthorized-access", reason)));
-        }
-    }
-
     /// Tells the connection's connector that it is open. Returns `false` if it has none.
     pub(super) fn connector_opened(&mut self, id: ConnectionId) -> bool {
         let Some(peer) = find(&mut self.peers, id) else { return false };
@@ -100,6 +78,10 @@ impl Dispatch {
         let Some(connector) = peer.facts.profile.connector.filter(|_| !self.stopped) else { return };
         let reason = match (error, peer.engine.close_reason()) {
             (Some(error), _) => format!("{} {}", error.condition, error.description),
+            (None, Some(fault)) if fault.description == "authentication failed" => {
+                let mechanism = peer.facts.mechanism.as_deref().unwrap_or("none");
+                format!("{} Authentication failed [mech={mechanism}]", fault.condition)
+            }
             (None, Some(fault)) => format!("{} {}", fault.condition, fault.description),
             (None, None) => "closed by the peer".to_owned(),
         };

@@ -71,10 +71,11 @@ impl Dispatch {
     /// (In a frame of its own, as `settled` is: a pump that has neither pays for neither.)
     #[inline(never)]
     fn arrivals(&mut self, id: ConnectionId, run: &Arrivals, items: &mut [Arrived], now: Time) -> u64 {
+        let is_allowed = self.is_batch_allowed(id, run, items);
         let (mut left, mut cost) = (items, 0u64);
         let mut group = Group { count: 0, address: None, is_plain: false };
         while !left.is_empty() {
-            let gone = run.token.map_or(0, |link| {
+            let gone = run.token.filter(|_| is_allowed).map_or(0, |link| {
                 if group.count == 0 {
                     group = self.next_group(id, link, run, left);
                 }

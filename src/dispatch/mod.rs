@@ -16,6 +16,7 @@
 //!   here calls itself.
 //! - A connection's links are gone from the router when `closed` returns.
 
+mod access;
 mod admission;
 mod annotations;
 mod anonymous;
@@ -49,6 +50,7 @@ mod shares;
 mod trace;
 mod transport;
 
+pub(crate) use access::{AccessEvent, AccessRules, Authenticator, Conversation, SaslMessage};
 pub use connections::{ConnectionRow, CONNECTION_BYTES};
 pub(crate) use connector::ConnectorEvent;
 pub use moving::Moved;
@@ -66,7 +68,6 @@ use crate::link::Terminus;
 use crate::outcome::Fault;
 use crate::payload::{Packer, Pool, Range};
 use crate::routing::{Arrival, Attach, Router, RouterSettings};
-use crate::security::Exchange;
 use crate::time::Time;
 use crate::wire;
 use annotations::Annotations;
@@ -108,7 +109,7 @@ struct Peer {
     output_bytes: usize,
     /// The router knows this connection.
     opened: bool,
-    exchange: Option<(Exchange, String)>,
+    guard: access::Guard,
     /// Links that the router knows, for the stop; in an order that doesn't vary from run to run.
     links: BTreeSet<LinkHandle>,
     /// Messages of anonymous links whose `to` has not arrived yet.
@@ -146,6 +147,7 @@ pub struct Dispatch {
     notifications: VecDeque<Notification>,
     warnings: crate::time::RateLimit,
     trace: Trace,
+    gatekeeper: access::Gatekeeper,
     /// Which shard this is, of how many.
     shard: ShardId,
     shards: u16,
@@ -178,7 +180,7 @@ impl Peer {
             input_refused: false,
             output_bytes: 0,
             opened: false,
-            exchange: None,
+            guard: access::Guard::default(),
             links: BTreeSet::new(),
             held: BTreeMap::new(),
             held_bytes: 0,
@@ -244,6 +246,7 @@ impl Dispatch {
             notifications: VecDeque::new(),
             warnings: Default::default(),
             trace: Trace::new(trace),
+            gatekeeper: access::Gatekeeper::default(),
             shard,
             shards,
             moves: true,
@@ -392,11 +395,14 @@ impl Dispatch {
     fn rare_event(&mut self, id: ConnectionId, event: Event, now: Time) -> u64 {
         match event {
             Event::SaslInit(init) => self.sasl_init(id, *init),
-            Event::SaslResponse(response) => self.sasl_response(id, &response),
-            Event::SaslMechanisms(offered) => self.sasl_mechanisms(id, &offered),
-            Event::SaslChallenge(_) => self.abort_login(id, "unexpected SASL challenge"),
-            Event::Opened(open) => self.opened(id, *open, now),
-            Event::Attached { link, attach } => self.attach_asked(id, link, attach, now),
+            Event::SaslResponse(data) | Event::SaslChallenge(data) => self.sasl_message(id, Some(data)),
+            Event::SaslMechanisms(offered) => self.sasl_mechanisms(id, offered),
+            Event::Opened(open) => self.open_received(id, *open, now),
+            Event::Attached { link, mut attach } => {
+                if self.authorize_attach(id, link, &mut attach, now) {
+                    self.attach_asked(id, link, attach, now)
+                }
+            }
             Event::LinkEnded { link, token, closed, error } => {
                 self.link_forgotten(id, link);
                 self.link_ended_elsewhere(id, link, token, closed);
@@ -476,6 +482,7 @@ impl Dispatch {
     fn link_forgotten(&mut self, id: ConnectionId, link: LinkHandle) {
         let Some(peer) = find(&mut self.peers, id) else { return };
         peer.links.remove(&link);
+        peer.guard.link_ended(link);
         if let Some(held) = take_held(peer, link) {
             // The session may live on: its window has to.
             if let Some(engine) = self.engine(id) {
@@ -515,6 +522,7 @@ impl Dispatch {
         }
         self.requester_gone(connection, now);
         self.connection_over_elsewhere(id);
+        self.unguard(id, now);
         self.connector_closed(id, error.as_deref());
         self.report(Report::ConnectionClosed { connection, error });
     }
@@ -533,7 +541,8 @@ impl Dispatch {
         }
         let Some(link) = transfer.token else { return 1 };
         let Transfer { link: handle, wire, message_format, settled, more, payload, .. } = transfer;
-        let is_plain = wire::annotations::are_absent(&payload);
+        let is_restricted = find(&mut self.peers, id).is_some_and(|peer| peer.facts.access.is_some());
+        let is_plain = !is_restricted && wire::annotations::are_absent(&payload);
         let transfer = Held { wire, message_format, settled, payload, lent: 0, looks: Looks::default() };
         match (is_plain, tried) {
             (false, _) => self.look_into(id, (handle, link), transfer, more, now),
@@ -710,6 +719,9 @@ impl Dispatch {
                 } else if let Some(unused) = peer.engine.reclaim_output() {
                     self.outputs.put_noted(unused, std::mem::take(&mut peer.output_bytes));
                 }
+                if peer.engine.has_breaches() {
+                    self.report_breaches(id, now);
+                }
             }
             if !self.publisher.is_due() {
                 break;
@@ -797,6 +809,7 @@ impl Dispatch {
             engine.handle_end_of_stream(now);
             self.pump(id, u64::MAX, now);
         }
+        self.abandon_handshake(id, now);
         if let Some(slot) = self.peers.get_mut(id.index as usize) {
             if let Some(peer) = slot.take_if(|peer| peer.id == id) {
                 self.outputs.note(peer.output_bytes, 0);

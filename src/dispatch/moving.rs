@@ -48,6 +48,7 @@ pub struct Moved {
     number: u64,
     link_capacity: u32,
     facts: Facts,
+    guard: super::access::Guard,
     links: BTreeSet<LinkHandle>,
     from: ShardId,
     moving: Moving,
@@ -170,18 +171,19 @@ impl Dispatch {
             None => self.outputs.note(noted, 0),
         }
         let peer = self.peers.get_mut(id.index as usize)?.take()?;
-        let Peer { engine, number, link_capacity, facts, links, .. } = *peer;
-        Some(Moved { engine: engine.suspend(), number, link_capacity, facts, links, from: self.shard, moving })
+        let Peer { engine, number, link_capacity, facts, guard, links, .. } = *peer;
+        Some(Moved { engine: engine.suspend(), number, link_capacity, facts, guard, links, from: self.shard, moving })
     }
 
     /// A connection arrived here. Its id stays until `closed`.
     pub fn adopt(&mut self, id: ConnectionId, moved: Moved, now: Time) {
-        let Moved { engine, number, link_capacity, facts, links, from, moving } = moved;
+        let Moved { engine, number, link_capacity, facts, guard, links, from, moving } = moved;
         let Moving { link, attach, proxy, relays } = moving;
         let engine = Engine::resume(engine);
         self.trace.is_any |= engine.is_traced();
         let mut peer = Box::new(Peer::new(id, engine, number, link_capacity));
         (peer.opened, peer.is_home, peer.facts, peer.links) = (true, true, facts, links);
+        peer.guard = guard;
         self.seat(peer);
         self.router.connection_opened(id, link_capacity);
         for relay in relays {

@@ -7,6 +7,8 @@ use super::Dispatch;
 use std::any::Any;
 
 pub(crate) enum Notification {
+    /// A step in the login or admission of connection `[Cn]`, or a line to log about it.
+    Access { id: crate::ids::ConnectionId, number: u64, event: super::AccessEvent },
     /// An event for the routing protocol.
     Network(crate::network::NetworkEvent),
     /// A line for the log, from `Dispatch::warn`.

@@ -13,6 +13,7 @@ pub(crate) struct Profile {
     /// The listener's or connector's `name`.
     pub name: Option<String>,
     pub role: Role,
+    pub access: super::AccessRules,
     /// The configured inter-router cost.
     pub cost: u32,
     /// This router dials the connection.
@@ -32,5 +33,6 @@ impl Dispatch {
             peer.engine.set_open_properties(profile.properties_for(peer.number));
             peer.facts.profile = profile;
         }
+        self.guard(id);
     }
 }

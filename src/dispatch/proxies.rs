@@ -354,7 +354,7 @@ impl Dispatch {
             Happened::DeliveryRefused { wire, settled, complete, why } => {
                 let payload = Payload::new();
                 let arrival = Arrival { wire, message_format: 0, settled, complete, payload, to: None };
-                self.router.delivery_refused(link, arrival, rejected("amqp:invalid-field", why), now);
+                self.router.delivery_refused(link, arrival, rejected(super::access::condition_of(why), why), now);
             }
             Happened::DeliveryMore { wire, complete, settled, .. } => match self.router.last_arrived_as(link, wire) {
                 Some(delivery) => self.delivery_more(delivery, payload.payload, complete, settled, now),

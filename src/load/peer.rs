@@ -84,7 +84,9 @@ impl Peer {
             ..Settings::default()
         };
         Peer {
-            client: Client::new(settings, dial.login.clone(), now),
+            client: Client::new(settings, dial.login.clone(), now).with_entropy(
+                ring::rand::generate(&ring::rand::SystemRandom::new()).ok().map(|random| random.expose()),
+            ),
             part,
             index,
             links: Links::default(),

@@ -30,7 +30,7 @@ pub enum Step {
 }
 
 pub struct Agent {
-    schema: Schema,
+    pub(super) schema: Schema,
     pub(super) store: Store,
     /// What an address has that doesn't say.
     flow: FlowConfig,

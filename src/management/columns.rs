@@ -228,7 +228,7 @@ pub const CONNECTION: &[Column<ConnectionRow>] = &[
     column("sslCipher", Text, |row, out| out.or_null(row.facts.tls.as_ref().map(|tls| tls.cipher), Out::text), "TLS cipher"),
     column("properties", Type::Map, properties, "Properties of the peer's open"),
     column("sslSsf", Integer, |row, out| out.long(row.facts.tls.as_ref().map_or(0, |tls| tls.key_bits.into())), "Strength of the encryption, in bits"),
-    column("tenant", Text, null, "The vhost that its addresses belong to"),
+    column("tenant", Text, |row, out| out.or_null(row.facts.access.as_ref().and_then(|access| access.tenant()), Out::text), "The vhost that its addresses belong to"),
     column("ssl", Boolean, |row, out| out.boolean(row.facts.is_encrypted()), "It is over TLS"),
     column("opened", Boolean, |_, out| out.boolean(true), "It is open"),
     column("active", Boolean, |_, out| out.boolean(true), "Of an edge router's: it is the one that is used"),

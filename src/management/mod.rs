@@ -23,6 +23,7 @@ mod edit;
 mod message;
 mod nodes;
 mod out;
+mod policy;
 mod query;
 mod schema;
 mod store;

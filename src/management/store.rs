@@ -120,7 +120,7 @@ impl Store {
             }
             "log" => text("module"),
             "router" | "router.node" => text("id"),
-            "vhost" => text("hostname"),
+            "vhost" | "vhostStats" => text("hostname"),
             "sslProfile" | "authServicePlugin" if name.is_some() => name.unwrap_or_default(),
             _ if kind.has_nulls() => return entity.number.to_string(),
             _ => {
@@ -225,6 +225,9 @@ pub fn values(configured: &Configured) -> (Option<String>, BTreeMap<String, Datu
     for (attribute, value) in &configured.values {
         match (*attribute, value) {
             ("name", Value::Text(text)) => name = Some(text.clone()),
+            ("aliases", Value::List(items)) => {
+                drop(attributes.insert("aliases".to_owned(), Datum::text(&items.join(", "))))
+            }
             (attribute, value) => drop(attributes.insert(attribute.to_owned(), datum(value))),
         }
     }

@@ -112,10 +112,7 @@ const MODULES: Kind = Choice(&[
     "DEFAULT",
 ]);
 
-const SASL: &str = "SASL beyond ANONYMOUS";
-const POLICY: &str = "policy";
 const WAYPOINTS: &str = "waypoints and phases";
-const TENANTS: &str = "multi-tenancy";
 
 /// Attributes that every entity has.
 pub const EVERY_ENTITY: &[Attribute] = &[
@@ -154,11 +151,9 @@ const ROUTER: &[Attribute] = &[
     unset("debugDumpFile", Path, "File for qdrouterd's allocator dump")
         .or(&["debugDump"])
         .ignored("Ringway writes no allocator dump"),
-    unset("saslConfigDir", Path, "Directories with the SASL library's configuration")
-        .or(&["saslConfigPath"])
-        .without(SASL, "the directory isn't read"),
-    attribute("saslConfigName", Text, "qdrouterd", "Name of the SASL library's configuration, without .conf")
-        .without(SASL, "the file isn't read"),
+    unset("saslUsersFile", Path, "Users file written by ringway passwd; enables PLAIN and SCRAM"),
+    unset("saslConfigDir", Path, "Directories with the SASL library's configuration").or(&["saslConfigPath"]),
+    attribute("saslConfigName", Text, "qdrouterd", "Name of the SASL library's configuration, without .conf"),
     attribute(
         "allowResumableLinkRoute",
         Boolean,
@@ -262,8 +257,8 @@ const LISTENER: &[Attribute] = &[
     attribute("cost", Integer(1, i32::MAX as u64), "1", "Cost of a link to another router over this listener"),
     unset("sslProfile", Text, "Name of the sslProfile of its connections"),
     unset("saslMechanisms", Words, "SASL mechanisms that are offered"),
-    attribute("authenticatePeer", Boolean, "no", "Require peers to authenticate").closed_without(SASL),
-    unset("saslPlugin", Text, "Name of the authServicePlugin that authenticates peers").closed_without(SASL),
+    attribute("authenticatePeer", Boolean, "no", "Require peers to authenticate"),
+    unset("saslPlugin", Text, "Name of the authServicePlugin that authenticates peers"),
     attribute("requireEncryption", Boolean, "no", "Refuse unencrypted connections"),
     attribute("requireSsl", Boolean, "no", "Refuse connections without TLS"),
     unset("trustedCertsFile", Path, "CA certificates accepted for client certificates").or(&["trustedCerts"]),
@@ -287,8 +282,7 @@ const LISTENER: &[Attribute] = &[
     attribute("maxUnsettled", Integer(1, 1 << 24), "131072", "Maximum unsettled deliveries per session and direction"),
     attribute("stripAnnotations", STRIP, "both", "Direction in which router annotations are removed"),
     attribute("linkCapacity", LINK_CAPACITY, "250", "Maximum outstanding deliveries per link"),
-    attribute("multiTenant", Boolean, "no", "Addresses belong to the vhost that a client opened")
-        .closed_without(TENANTS),
+    attribute("multiTenant", Boolean, "no", "Addresses belong to the vhost that a client opened"),
     unset("failoverUrls", Items, "Alternative URLs advertised to clients").or(&["failoverList"]),
     attribute("healthz", Boolean, "yes", "An http listener answers /healthz"),
     attribute("metrics", Boolean, "yes", "An http listener answers /metrics"),
@@ -299,8 +293,7 @@ const LISTENER: &[Attribute] = &[
     attribute("messageLoggingComponents", Items, "none", "Message fields to log: none, all, or a list of names")
         .or(&["logMessage"])
         .without("a log of messages", "messages aren't logged"),
-    unset("policyVhost", Text, "Vhost whose policy applies, regardless of the host name in the open frame")
-        .without(POLICY, "nothing is denied"),
+    unset("policyVhost", Text, "Vhost whose policy applies, regardless of the host name in the open frame"),
     unset("openProperties", Properties, "Extra properties for the router's open frame"),
 ];
 
@@ -334,8 +327,7 @@ const CONNECTOR: &[Attribute] = &[
     unset("saslPassword", Text, "Password: env:NAME, file:PATH or pass:WORD").hidden(),
     attribute("messageLoggingComponents", Items, "none", "Message fields to log: none, all, or a list of names")
         .or(&["logMessage"]),
-    unset("policyVhost", Text, "Vhost whose policy applies, regardless of the host name in the open frame")
-        .without(POLICY, "nothing is denied"),
+    unset("policyVhost", Text, "Vhost whose policy applies, regardless of the host name in the open frame"),
     unset("openProperties", Properties, "Extra properties for the router's open frame"),
     told("failoverUrls", Text, "Alternative URLs advertised by the peer").or(&["failoverList"]),
     told("connectionStatus", Text, "State of the connection"),
@@ -452,8 +444,8 @@ const VHOST: &[Attribute] = &[
 ];
 
 const GROUP: &[Attribute] = &[
-    unset("users", Items, "Names of the users, * for all").required(),
-    unset("remoteHosts", Items, "Hosts that they may connect from: names, addresses, ranges, * for all").required(),
+    unset("users", Items, "Names of the users, * for all"),
+    unset("remoteHosts", Items, "Hosts that they may connect from: names, addresses, ranges, * for all"),
     unset("maxConnectionsPerUser", Integer(0, 65_535), "Maximum connections per user"),
     unset("maxConnectionsPerHost", Integer(0, 65_535), "Maximum connections per remote host"),
     unset("maxMessageSize", ANY_U63, "Maximum message size in bytes; 0 for no limit"),
@@ -530,8 +522,7 @@ pub const ENTITIES: &[Entity] = &[
         SSL_PROFILE,
         "Certificates and settings of TLS, for listeners and connectors",
     ),
-    entity("authServicePlugin", &[Create, Delete], AUTH_SERVICE_PLUGIN, "A remote authentication service")
-        .unserved(SASL, "it is left out"),
+    entity("authServicePlugin", &[Create, Delete], AUTH_SERVICE_PLUGIN, "A remote authentication service"),
     entity("listener", &[Create, Delete], LISTENER, "A port on which connections are accepted"),
     entity("connector", &[Create, Delete], CONNECTOR, "An outgoing connection that the router keeps open"),
     entity("log", &[Update], LOG, "Levels and output of a log module"),
@@ -558,12 +549,9 @@ pub const ENTITIES: &[Entity] = &[
     .of_type("router.connection.linkRoute")
     .not_in_files()
     .unserved("link routes", "its links aren't routed"),
-    entity("policy", &[], POLICY_ATTRIBUTES, "Global policy settings").single().unserved(POLICY, "nothing is denied"),
-    entity("vhost", &[Create, Update, Delete], VHOST, "Policy for a virtual host")
-        .unserved(POLICY, "nothing is denied"),
-    entity("vhostUserGroupSettings", &[], GROUP, "Policy for a user group of a vhost")
-        .not_in_files()
-        .unserved(POLICY, "nothing is denied"),
+    entity("policy", &[], POLICY_ATTRIBUTES, "Global policy settings").single(),
+    entity("vhost", &[Create, Update, Delete], VHOST, "Policy for a virtual host"),
+    entity("vhostUserGroupSettings", &[], GROUP, "Policy for a user group of a vhost").not_in_files(),
     foreign("tcpListener"),
     foreign("tcpConnector"),
     foreign("httpListener"),
