@@ -91,6 +91,7 @@ struct LastRun {
     hello: Time,
     advertisement: Time,
     capacity_refresh: Time,
+    link_state_reply: Time,
 }
 
 pub(crate) struct Topology {
@@ -272,8 +273,9 @@ impl Topology {
         if now.since(self.last.advertisement) >= interval || self.advertised_mobile_seq != self.addresses.seq() {
             self.advertisement_timer.request();
         }
-        // Broadcasts get lost while routers disagree about the paths.
-        if now.since(self.changed_at) <= 3 * TICK || now.since(self.last.capacity_refresh) >= capacity::REFRESH_INTERVAL
+        // Broadcasts get lost while routers disagree about the paths, or do not know this router yet.
+        if now.since(self.changed_at.max(self.last.link_state_reply)) <= 3 * TICK
+            || now.since(self.last.capacity_refresh) >= capacity::REFRESH_INTERVAL
         {
             self.last.capacity_refresh = now;
             self.advertise_capacities(Scope::Full);

@@ -132,6 +132,7 @@ impl Topology {
     }
 
     fn send_link_state(&mut self, to: Sender<'_>) {
+        self.last.link_state_reply = self.now;
         let (ls_seq, mobile_seq, via) = (self.ls_seq, self.addresses.seq(), self.connection_to(to.id));
         let peers = self.adjacencies.iter().map(|(id, adjacency)| (&**id, adjacency.cost)).collect();
         self.output.send(

@@ -3,5 +3,11 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+mod bad_neighbors;
+mod connectors;
 #[cfg(feature = "sim")]
 mod convergence;
+mod harness;
+mod interior;
+mod recorded;
+mod upgrade;

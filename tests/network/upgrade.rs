@@ -1,0 +1,47 @@
+//! Replacing the routers of a running qdrouterd network. Needs `$QDROUTERD`; also runs `$QDSTAT` if that is set.
+
+use crate::harness::{check_all_traffic, Load, Node, Program};
+use std::process::Command;
+
+fn wait_for_ring(ring: &[Node; 4]) {
+    for (at, node) in ring.iter().enumerate() {
+        for (step, cost) in [(1, 1), (2, 2), (3, 1)] {
+            node.wait_for_route(&ring[(at + step) % 4].id, cost);
+        }
+    }
+}
+
+fn check_all_routers_answer(node: &Node) {
+    assert_eq!(node.stat(&["--all-routers"]).matches("Router Statistics").count(), 4);
+    if let Some(qdstat) = std::env::var_os("QDSTAT") {
+        let bus = format!("127.0.0.1:{}", node.port);
+        let output =
+            Command::new(qdstat).args(["--all-routers", "-nv", "--timeout", "60", "--bus", &bus]).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&output.stdout).matches("(self)").count(), 4, "{output:?}");
+    }
+}
+
+#[test]
+fn a_ring_of_qdrouterd_is_replaced_one_by_one_under_load() {
+    let Some(qdrouterd) = Program::qdrouterd() else { return };
+    let a = Node::interior(qdrouterd, "A", &[]);
+    let b = Node::interior(qdrouterd, "B", &[&a]);
+    let c = Node::interior(qdrouterd, "C", &[&b]);
+    let d = Node::interior(qdrouterd, "D", &[&c, &a]);
+    let mut ring = [a, b, c, d];
+    wait_for_ring(&ring);
+    for replaced in 0..4 {
+        let [next, previous] = [1, 3].map(|step| (replaced + step) % 4);
+        let loads = [Load::start(&ring[previous], &ring[next]), Load::start(&ring[next], &ring[previous])];
+        ring[replaced].restart(Program::Ringway(1 + replaced as u16));
+        wait_for_ring(&ring);
+        loads.iter().for_each(Load::wait_for_progress);
+        loads.into_iter().for_each(Load::finish);
+        for (at, node) in ring.iter().enumerate() {
+            check_all_traffic(node, &[&ring[(at + 2) % 4]]);
+        }
+        check_all_routers_answer(&ring[replaced]);
+        check_all_routers_answer(&ring[next]);
+    }
+    check_all_traffic(&ring[0], &ring.each_ref());
+}
