@@ -8,6 +8,7 @@ import argparse
 import contextlib
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -30,7 +31,7 @@ VARIANTS = {
 }
 # These compare rates or depend on scheduling, so nothing runs beside them.
 EXCLUSIVE = r"^(allocation|stress::(hostile|clients_credit)|system::load|ringway::shard::tests)::|^stress::.*soak"
-NOT_QUICK = r"^(allocation|credit_sim|deploy|instructions|simulation|stress|system::load)::|@"
+NOT_QUICK = r"^(allocation|credit_sim|deploy|heap|instructions|simulation|stress|system::load)::|@"
 
 CORES = len(os.sched_getaffinity(0))
 TIMEOUT_SECONDS = 600
@@ -140,6 +141,14 @@ def build(profile: str, binaries: list[str]) -> list[Test]:
     return [test for binary in sorted(programs, reverse=True) for test in list_tests(binary, programs[binary])]
 
 
+def set_environment() -> None:
+    """Set the variables of `cargo test` that the tests rely on."""
+    os.environ["CARGO_MANIFEST_DIR"] = str(ROOT)
+    # Some tests build crates. Without this, rustup would obey a dependency's own rust-toolchain file.
+    if shutil.which("rustup"):
+        os.environ["RUSTUP_TOOLCHAIN"] = output("rustup", "show", "active-toolchain").split()[0]
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(prog="tests/run test", description=__doc__)
     parser.add_argument("pattern", nargs="?", default="", help="run only the tests that match")
@@ -155,6 +164,7 @@ def main() -> int:
         return 0
     tests = [test for test in tests if re.search(options.pattern, test.name)]
     tests = [test for test in tests if not (options.quick and re.search(NOT_QUICK, test.name))]
+    set_environment()
     results = run([test for test in tests if not re.search(EXCLUSIVE, test.name)], CORES, 6 * CORES)
     results += run([test for test in tests if re.search(EXCLUSIVE, test.name)], 1, 1)
 

@@ -436,6 +436,6 @@ mod tests {
     #[test]
     fn a_log_row_is_a_line() {
         let line = log_line(&json!(["SERVER", "info", "hello", "file.c", 7, 86_400 * 365]));
-        assert!(line.ends_with(" 1971 SERVER (info) hello\n"), "{line}");
+        assert!(line.ends_with(" 1971 SERVER (info) hello"), "{line}");
     }
 }

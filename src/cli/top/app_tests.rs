@@ -187,7 +187,10 @@ fn trouble_is_told_until_the_next_sample() {
     let mut app = app(addresses);
     app.trouble = Some("Connection refused (os error 111)".to_owned());
     assert_eq!(picture_of(&mut app).lines().nth(1), Some("Connection refused (os error 111)"));
+    // Counters from before a reconnect are not comparable.
     app.take(addresses(3), 1.0);
+    assert!(picture_of(&mut app).contains("in -/s"));
+    app.take(addresses(4), 1.0);
     assert!(picture_of(&mut app).contains("in 21.5k/s"));
 }
 
