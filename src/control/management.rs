@@ -109,18 +109,18 @@ impl Management {
         held: &mut Held<'m>,
     ) -> Response {
         self.refresh_policy_statistics(request);
-        let plan = self.agent.borrow_mut().plan(request);
+        let plan = self.agent.borrow_mut().for_connection(connection).plan(request);
         let step = match plan {
             Plan::Step(step) => step,
             Plan::Reload => return Response::reloaded(&self.clone().reload_services().await),
-            Plan::Edit(edit) => Step::Answer(match self.apply_edit(&edit, connection).await {
+            Plan::Edit(mut edit) => Step::Answer(match self.apply_edit(&mut edit, connection).await {
                 Ok(()) => self.agent.borrow_mut().commit(edit),
                 Err(refusal) => refusal,
             }),
         };
         match step {
             Step::Answer(response) => response,
-            Step::Query(query) => self.query(requester, query, held).await,
+            Step::Query(query) => self.query(requester, connection, query, held).await,
             Step::Read(read) => self.read(&read).await,
             Step::Change(change) => self.change(change).await,
             Step::ChangeRow(change) => match self.authorize_row_change(connection, &change.what).await {
@@ -155,7 +155,13 @@ impl Management {
         }))
     }
 
-    async fn query<'m>(self: &'m Rc<Self>, requester: Requester, query: Query, held: &mut Held<'m>) -> Response {
+    async fn query<'m>(
+        self: &'m Rc<Self>,
+        requester: Requester,
+        connection: u64,
+        query: Query,
+        held: &mut Held<'m>,
+    ) -> Response {
         let tables = query.tables(&self.agent.borrow());
         let known = query.is_continuation().then(|| self.kept.borrow_mut().of(requester, &tables)).flatten();
         if query.is_long() && !tables.is_empty() {
@@ -167,7 +173,7 @@ impl Management {
             None => self.snapshot(&tables).await,
         };
         let mut writer = Writer::new(query);
-        while writer.write_rows(&self.agent.borrow(), &snapshot) {
+        while writer.write_rows(self.agent.borrow_mut().for_connection(connection), &snapshot) {
             held.set(writer.bytes_len());
             // No request is taken while it is; an answer of many rows may make it so by itself.
             if self.memory.is_full() {

@@ -25,6 +25,7 @@ mod host;
 mod http;
 mod interior;
 mod kept;
+mod link_routes;
 mod listen;
 pub mod log;
 mod management;

@@ -5,6 +5,7 @@
 use super::auth::Auth;
 use super::connectors::Connectors;
 use super::interior::Interior;
+use super::link_routes::LinkRoutes;
 use super::log::Log;
 use super::management::Management;
 use super::policy::PolicyService;
@@ -27,6 +28,7 @@ pub(super) struct Services {
     pub memory: Arc<Memory>,
     pub tls: Rc<Profiles>,
     pub connectors: Connectors,
+    pub link_routes: LinkRoutes,
     pub refusals: Refusals,
     pub auth: Auth,
     pub policy: PolicyService,
@@ -48,6 +50,7 @@ impl Services {
             memory: memory.clone(),
             tls: Rc::new(Profiles::load(config, log)?),
             connectors: Connectors::default(),
+            link_routes: LinkRoutes::new(config)?,
             refusals: Refusals::default(),
             auth: Auth::new(config)?,
             policy: PolicyService::new(config)?,
@@ -56,9 +59,10 @@ impl Services {
     }
 
     /// Returns what the shards need before they accept connections.
-    pub(super) fn shard_setup(&self, _config: &Config, _overrides: &Overrides) -> Setup {
+    pub(super) fn shard_setup(&self, config: &Config, _overrides: &Overrides) -> Setup {
         let (mut setup, mode) = (Setup::default(), self.mode);
         setup.initializers.push(Box::new(move |dispatch| dispatch.set_mode(mode)));
+        self.link_routes.prepare_shards(config, &mut setup);
         setup
     }
 }
@@ -68,6 +72,7 @@ impl Management {
     pub(super) fn start_services(self: &Rc<Self>) {
         tokio::task::spawn_local(self.clone().run_topology());
         self.start_policy();
+        self.start_link_routes();
         self.start_connectors();
     }
 
@@ -86,6 +91,7 @@ impl Management {
                 crate::log::Level::Warning,
                 format_args!("{line}"),
             ),
+            Notification::Container(event) => self.handle_container_event(event),
             Notification::Connector(connector, event) => self.services.connectors.handle_event(connector, event),
             Notification::Network(event) => self.handle_network_event(event),
             Notification::RouterRefused { connection, reason } => {
@@ -97,11 +103,12 @@ impl Management {
     }
 
     /// Applies a CREATE, UPDATE or DELETE that came in on connection `[Cn]`. On error nothing may have changed.
-    pub(super) async fn apply_edit(self: &Rc<Self>, edit: &Edit, _connection: u64) -> Result<(), Response> {
+    pub(super) async fn apply_edit(self: &Rc<Self>, edit: &mut Edit, connection: u64) -> Result<(), Response> {
         match edit.section.entity {
             "sslProfile" => self.edit_ssl_profile(edit).await,
             "authServicePlugin" => self.edit_auth_service(edit),
             "vhost" => self.edit_vhost(edit).await,
+            "linkRoute" | "connectionLinkRoute" => self.edit_link_route(edit, connection).await,
             "connector" => self.edit_connector(edit),
             entity => Err(Response::error(Status::NotImplemented, format!("{entity} cannot be changed at run time"))),
         }

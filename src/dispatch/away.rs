@@ -142,7 +142,7 @@ impl Dispatch {
     }
 
     /// A connection that has more to say to a crowded shard rests.
-    fn cost_of(&mut self, owner: ShardId, id: ConnectionId) -> u64 {
+    pub(super) fn cost_of(&mut self, owner: ShardId, id: ConnectionId) -> u64 {
         if !self.outbox.is_crowded(owner) {
             return 1;
         }

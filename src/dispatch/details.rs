@@ -16,7 +16,7 @@ pub(crate) struct Traffic {
 }
 
 impl Traffic {
-    fn add(&mut self, other: &Traffic) {
+    pub(super) fn add(&mut self, other: &Traffic) {
         self.transit += other.transit;
         self.ingress_route_container += other.ingress_route_container;
         self.egress_route_container += other.egress_route_container;
@@ -91,14 +91,21 @@ impl Dispatch {
     pub(crate) fn details(&self, rows: &Rows) -> Details {
         let mut details = Details::default();
         match rows {
-            Rows::Router(_) => details.router = self.router_details(),
+            Rows::Router(_) => {
+                details.router = self.router_details();
+                self.add_link_route_details(&mut details.router);
+            }
             Rows::Addresses(rows) => {
-                let all = rows.iter().map(|row| (row, self.address_details(row)));
+                let all = rows
+                    .iter()
+                    .map(|row| (row, self.link_route_details(&row.key).unwrap_or_else(|| self.address_details(row))));
                 let set = all.filter(|(_, details)| *details != AddressDetails::default());
                 details.addresses = set.map(|(row, details)| (row.key.clone(), details)).collect();
             }
             Rows::Links(rows) => {
-                let all = rows.iter().map(|row| (row.number, self.link_details(row)));
+                let all = rows.iter().map(|row| {
+                    (row.number, LinkDetails { peer: self.routed_peer(row.routing.port), ..self.link_details(row) })
+                });
                 details.links = all.filter(|(_, details)| *details != LinkDetails::default()).collect();
             }
             Rows::Connections(_) => {}

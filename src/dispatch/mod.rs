@@ -30,6 +30,7 @@ mod direct;
 mod envelope;
 mod events;
 mod handshake;
+pub(crate) mod link_route;
 mod logging;
 mod moving;
 mod network;
@@ -124,6 +125,9 @@ struct Peer {
     away: Option<Box<Away>>,
     /// It is deferred until this shard takes more.
     rests_for: Option<ShardId>,
+    routed: Option<Box<link_route::RoutedLinks>>,
+    /// The control thread knows it as a container.
+    is_container: bool,
     /// Present on an open inter-router connection.
     neighbor: Option<Box<network::Neighbor>>,
 }
@@ -161,6 +165,7 @@ pub struct Dispatch {
     /// Shards to which the router's own anonymous links send, too.
     own_relays: BTreeSet<(LinkHandle, ShardId)>,
     runs: Runs,
+    link_routes: link_route::LinkRoutes,
     stopped: bool,
     next_number: u64,
     pub deliveries_in: u64,
@@ -188,6 +193,8 @@ impl Peer {
             moving: None,
             away: None,
             rests_for: None,
+            routed: None,
+            is_container: false,
             neighbor: None,
         }
     }
@@ -255,6 +262,7 @@ impl Dispatch {
             proxies: Proxies::default(),
             own_relays: BTreeSet::new(),
             runs: Runs::default(),
+            link_routes: Default::default(),
             stopped: false,
             next_number: 1 + u64::from(shard.0),
             deliveries_in: 0,
@@ -325,13 +333,20 @@ impl Dispatch {
         let peer = find(&mut self.peers, id).filter(|peer| !peer.engine.is_at_rest())?;
         let Runs { arrived, settled, .. } = &mut self.runs;
         let cost = match &peer.engine.poll_run(arrived, settled) {
+            Some(run) if peer.routed.is_some() => self.routed_run(id, run, now),
             Some(run) => self.pass_run(id, run, now),
             None => {
                 if peer.engine.uses_room() {
                     self.outputs.lend(&mut peer.engine, &mut peer.output_bytes);
                 }
-                let event = peer.engine.poll_batch()?;
-                let event = if peer.neighbor.is_some() { self.neighbor_event(id, event) } else { Some(event) };
+                let (mut event, is_neighbor) = (peer.engine.poll_batch()?, peer.neighbor.is_some());
+                if peer.routed.is_some() {
+                    match self.routed_event(id, event, now) {
+                        Ok(cost) => return Some(cost),
+                        Err(other) => event = other,
+                    }
+                }
+                let event = if is_neighbor { self.neighbor_event(id, event) } else { Some(event) };
                 event.map_or(1, |event| self.event(id, event, now))
             }
         };
@@ -521,6 +536,7 @@ impl Dispatch {
             self.router.connection_closed(id, now);
         }
         self.requester_gone(connection, now);
+        self.container_closed(id);
         self.connection_over_elsewhere(id);
         self.unguard(id, now);
         self.connector_closed(id, error.as_deref());

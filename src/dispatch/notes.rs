@@ -50,6 +50,11 @@ impl Dispatch {
 
     fn handle_message(&mut self, from: ShardId, message: Message, bytes: &mut Bytes<'_>, now: Time) {
         match message {
+            Message::OnwardAttach(attach) => self.attach_onward(&attach),
+            Message::LinkPair { to, signal, bytes: count } => {
+                let payload = if count == 0 { Payload::new() } else { self.packer.pack(bytes.take(count)).into() };
+                self.handle_signal(to, signal, payload);
+            }
             Message::Forwarding(message) => {
                 let count = if let crate::mesh::Forwarding::Transmit { bytes, .. } = message { bytes } else { 0 };
                 let payload = bytes.payload(count, &mut self.packer);

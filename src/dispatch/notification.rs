@@ -7,20 +7,31 @@ use super::Dispatch;
 use std::any::Any;
 
 pub(crate) enum Notification {
+    Container(super::link_route::ContainerEvent),
     /// A step in the login or admission of connection `[Cn]`, or a line to log about it.
-    Access { id: crate::ids::ConnectionId, number: u64, event: super::AccessEvent },
+    Access {
+        id: crate::ids::ConnectionId,
+        number: u64,
+        event: super::AccessEvent,
+    },
     /// An event for the routing protocol.
     Network(crate::network::NetworkEvent),
     /// A line for the log, from `Dispatch::warn`.
     Warning(String),
     /// The result of a function that the control thread ran on this shard.
-    Reply { ticket: u64, value: Box<dyn Any + Send> },
+    Reply {
+        ticket: u64,
+        value: Box<dyn Any + Send>,
+    },
     /// A TLS or WebSocket event of connection `[Cn]`.
     Transport(u64, super::TransportEvent),
     /// An event for the connector with this entity number.
     Connector(u64, super::ConnectorEvent),
     /// Connection `[Cn]` was closed because of what the router at its other end is or did.
-    RouterRefused { connection: u64, reason: String },
+    RouterRefused {
+        connection: u64,
+        reason: String,
+    },
 }
 
 impl Dispatch {

@@ -27,5 +27,6 @@ impl Dispatch {
             });
         }
         self.open_neighbor(id);
+        self.container_opened(id);
     }
 }

@@ -81,7 +81,7 @@ impl Dispatch {
         match table {
             Table::Router => Page { rows: Rows::Router(Box::new(self.router_row())), next: None },
             Table::Addresses => {
-                let (rows, next) = self.router.address_rows(from, PAGE_SLOTS, now);
+                let (rows, next) = self.address_page(from, PAGE_SLOTS, now);
                 Page { rows: Rows::Addresses(rows), next }
             }
             Table::Links => {
@@ -98,6 +98,7 @@ impl Dispatch {
     fn router_row(&self) -> RouterRow {
         let mut counters = *self.router.totals();
         self.router.transit().subtract_from(&mut counters);
+        counters.add(self.routed_totals());
         RouterRow {
             counters,
             spread: *self.router.spread(),
@@ -110,10 +111,16 @@ impl Dispatch {
         }
     }
 
+    /// A link's identity in management, unique across shards.
+    pub(super) fn link_number(&self, link: crate::ids::LinkId) -> u64 {
+        1 + u64::from(link.generation) * u64::from(self.shards) + u64::from(self.shard.0)
+    }
+
     /// A link that outlives its connection has neither its number nor its name. None: it is another shard's to show.
-    fn link_row(&self, routing: routing::LinkRow) -> Option<LinkRow> {
+    fn link_row(&self, mut routing: routing::LinkRow) -> Option<LinkRow> {
         let port = routing.port;
-        let number = 1 + u64::from(routing.id.generation) * u64::from(self.shards) + u64::from(self.shard.0);
+        let number = self.link_number(routing.id);
+        self.describe_routed_link(&mut routing);
         if let Some(proxy) = self.proxies.get(port.connection) {
             let (connection, name) = (proxy.number(), proxy.link_name(port.link)?.to_owned());
             return Some(LinkRow { number, connection, name, routing });

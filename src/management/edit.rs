@@ -58,6 +58,17 @@ impl Agent {
         entities.filter_map(|entity| Some((entity, entity.section.as_ref()?)))
     }
 
+    /// Makes the entities that are scoped to connection `[Cn]` visible, and hides those of other connections.
+    pub(crate) fn for_connection(&mut self, connection: u64) -> &mut Agent {
+        self.store.viewer = connection;
+        self
+    }
+
+    /// Removes an entity that has ended by itself.
+    pub(crate) fn forget(&mut self, number: u64) {
+        self.store.remove(number);
+    }
+
     /// Sets a status attribute of a stored entity. Does nothing if the entity has been deleted.
     pub(crate) fn set_attribute(&mut self, number: u64, name: &str, value: Datum) {
         if let Some(entity) = self.store.get_mut(number) {

@@ -39,3 +39,4 @@ pub use schema::Schema;
 
 /// What all entity types' names begin with but for the management node's own.
 pub const PREFIX: &str = crate::config::schema::TYPE_PREFIX;
+pub(crate) use store::Entity;

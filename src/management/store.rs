@@ -18,6 +18,8 @@ pub struct Entity {
     pub attributes: BTreeMap<String, Datum>,
     /// The section that a configuration entity was made from.
     pub(crate) section: Option<Configured>,
+    /// The only connection that sees it.
+    pub(crate) scope: Option<u64>,
 }
 
 impl Entity {
@@ -73,6 +75,8 @@ impl Entity {
 
 #[derive(Default)]
 pub struct Store {
+    /// The connection whose request is being handled.
+    pub(super) viewer: u64,
     entities: BTreeMap<u64, Entity>,
     /// Types and numbers, by name.
     names: HashMap<String, Vec<(usize, u64)>>,
@@ -101,7 +105,7 @@ impl Store {
         fill(entity_type.short, &mut attributes);
         self.next_number += 1;
         let number = self.next_number;
-        let mut entity = Entity { kind, number, name, identity: String::new(), attributes, section: None };
+        let mut entity = Entity { kind, number, name, identity: String::new(), attributes, section: None, scope: None };
         entity.identity = self.identity(&entity, entity_type);
         if entity.name.is_none() && !entity_type.has_nulls() {
             entity.name = Some(entity.identity.clone());
@@ -165,16 +169,21 @@ impl Store {
         self.entities.get_mut(&number)
     }
 
+    fn is_visible(&self, entity: &Entity) -> bool {
+        entity.scope.is_none_or(|connection| connection == self.viewer)
+    }
+
     /// The entities of a type, in the order in which they were made.
     pub fn of(&self, kind: usize) -> impl Iterator<Item = &Entity> {
-        self.entities.values().filter(move |entity| entity.kind == kind)
+        self.entities.values().filter(move |entity| entity.kind == kind && self.is_visible(entity))
     }
 
     /// The one of this type, else the first of any.
     pub fn by_name(&self, kind: Option<usize>, name: &str) -> Option<&Entity> {
-        let named = self.names.get(name)?;
-        let of_type = named.iter().find(|(of, _)| Some(*of) == kind);
-        let (_, number) = of_type.or_else(|| named.iter().min_by_key(|(_, number)| *number))?;
+        let is_visible = |(_, number): &&(usize, u64)| self.get(*number).is_some_and(|entity| self.is_visible(entity));
+        let named = self.names.get(name)?.iter().filter(is_visible);
+        let of_type = named.clone().find(|(of, _)| Some(*of) == kind);
+        let (_, number) = of_type.or_else(|| named.min_by_key(|(_, number)| *number))?;
         self.entities.get(number)
     }
 
@@ -185,7 +194,9 @@ impl Store {
         let is_it = |entity: &&Entity| {
             let entity_type = schema.get(entity.kind);
             let named = entity.identity == identity || entity.long_identity(entity_type) == identity;
-            named && kind.is_none_or(|kind| schema.is_a(entity.kind, kind) || !entity_type.has_nulls())
+            named
+                && self.is_visible(entity)
+                && kind.is_none_or(|kind| schema.is_a(entity.kind, kind) || !entity_type.has_nulls())
         };
         numbered.filter(is_it).or_else(|| self.entities.values().find(is_it))
     }

@@ -7,6 +7,13 @@ use crate::outcome::State;
 
 #[derive(Debug)]
 pub(crate) enum Message {
+    OnwardAttach(Box<super::link_pair::OnwardAttach>),
+    /// For one half of a routed link, with `bytes` of payload.
+    LinkPair {
+        to: crate::ids::LinkId,
+        signal: super::link_pair::Signal,
+        bytes: u32,
+    },
     Forwarding(super::Forwarding),
     /// From an address's owner: a sender's disposition for a delivery whose consumer has not sent one yet.
     DisposeSent {

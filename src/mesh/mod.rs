@@ -8,6 +8,7 @@
 pub mod doorbell;
 mod forwarding;
 pub mod lane;
+pub(crate) mod link_pair;
 mod message;
 pub mod parcel;
 

@@ -63,6 +63,7 @@ pub(crate) use direct::Outlet;
 pub use direct::{Inlet, Passed, Told};
 pub use latency::{LatencySummary, Spread, SPREAD_BOUNDS_MICROSECONDS};
 pub use multicast::STEPS_A_COPY;
+pub(crate) use name::EVENTS_ADDRESS;
 pub(crate) use name::FALLBACK_PHASE;
 pub use name::{normalise, owner, owner_of};
 pub(crate) use network::{Envelope, Label, NeighborInfo, Path, Subscription};

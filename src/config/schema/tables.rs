@@ -529,8 +529,7 @@ pub const ENTITIES: &[Entity] = &[
     entity("address", &[Create, Delete], ADDRESS, "Settings for addresses that match a prefix or pattern")
         .of_type("router.config.address"),
     entity("linkRoute", &[Create, Delete], LINK_ROUTE, "Addresses whose links are routed to a container")
-        .of_type("router.config.linkRoute")
-        .unserved("link routes", "its links aren't routed"),
+        .of_type("router.config.linkRoute"),
     entity("autoLink", &[Create, Delete], AUTO_LINK, "A link that the router attaches to a container by itself")
         .of_type("router.config.autoLink")
         .unserved("autolinks", "the link isn't attached"),
@@ -547,8 +546,7 @@ pub const ENTITIES: &[Entity] = &[
         "A link route that lives as long as the connection that asked for it",
     )
     .of_type("router.connection.linkRoute")
-    .not_in_files()
-    .unserved("link routes", "its links aren't routed"),
+    .not_in_files(),
     entity("policy", &[], POLICY_ATTRIBUTES, "Global policy settings").single(),
     entity("vhost", &[Create, Update, Delete], VHOST, "Policy for a virtual host"),
     entity("vhostUserGroupSettings", &[], GROUP, "Policy for a user group of a vhost").not_in_files(),

@@ -159,7 +159,14 @@ impl Dispatch {
     }
 
     /// Counts and logs a request of an admitted connection that `setting` forbids.
-    fn deny(&mut self, id: ConnectionId, denied: Denied, request: fmt::Arguments<'_>, setting: &str, now: Time) {
+    pub(super) fn deny(
+        &mut self,
+        id: ConnectionId,
+        denied: Denied,
+        request: fmt::Arguments<'_>,
+        setting: &str,
+        now: Time,
+    ) {
         let Some(facts) = find(&mut self.peers, id).map(|peer| &peer.facts) else { return };
         let Some(access) = &facts.access else { return };
         access.count(denied);

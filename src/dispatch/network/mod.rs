@@ -60,6 +60,7 @@ impl Dispatch {
 
     /// Applies a decision of the routing protocol.
     pub(crate) fn apply_network_update(&mut self, update: NetworkUpdate, now: Time) {
+        self.update_remote_link_routes(&update);
         match update {
             NetworkUpdate::Routes(routes) => self.router.set_routes(routes, now),
             NetworkUpdate::RemoteAddresses { router, deltas } => {
