@@ -1,7 +1,6 @@
 //! One request's answer.
 
-use super::text;
-use super::{Http, Site};
+use super::{console, text, Http, Site};
 use bytes::Bytes;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
@@ -31,11 +30,15 @@ impl Http {
         match request.uri().path() {
             "/healthz" if site.healthz => self.health().await,
             "/metrics" if site.metrics => self.metrics().await,
-            path => match &site.files {
-                Some(files) => from_directory(files.clone(), request).await,
-                None if path == "/" => short(StatusCode::OK, &front(site)),
-                None => not_found(),
-            },
+            path => {
+                let console = site.websockets.as_ref().and_then(|_| console::answer(request.uri()));
+                let own = match &site.files {
+                    Some(files) => from_directory(files.clone(), request).await,
+                    None if path == "/" => short(StatusCode::OK, &front(site)),
+                    None => not_found(),
+                };
+                console.filter(|_| own.status() == StatusCode::NOT_FOUND).unwrap_or(own)
+            }
         }
     }
 
@@ -72,7 +75,8 @@ fn not_found() -> Response<Body> {
 /// What `/` says where there are no files.
 fn front(site: &Site) -> String {
     let mut text = format!("ringway {}\n", env!("CARGO_PKG_VERSION"));
-    for (is_served, path) in [(site.healthz, "/healthz"), (site.metrics, "/metrics")] {
+    let has_console = site.websockets.is_some();
+    for (is_served, path) in [(site.healthz, "/healthz"), (site.metrics, "/metrics"), (has_console, "/console/")] {
         if is_served {
             text.push_str(path);
             text.push('\n');
@@ -97,7 +101,7 @@ pub(super) fn short(status: StatusCode, text: &str) -> Response<Body> {
     response(status, PLAIN, Bytes::copy_from_slice(text.as_bytes()))
 }
 
-fn response(status: StatusCode, content_type: &'static str, bytes: Bytes) -> Response<Body> {
+pub(super) fn response(status: StatusCode, content_type: &'static str, bytes: Bytes) -> Response<Body> {
     let body = Full::new(bytes).map_err(|never| match never {}).boxed_unsync();
     let mut response = Response::new(body);
     *response.status_mut() = status;

@@ -13,6 +13,7 @@
 
 mod answer;
 mod connection;
+mod console;
 mod metrics;
 mod process;
 mod stream;
