@@ -323,8 +323,7 @@ fn a_bad_request_gets_an_answer_or_an_end() {
         // It may end while it is still being written to: then there may be no answer to be seen.
         assert!(text.is_empty() || text.starts_with(&format!("HTTP/1.1 {status}")), "{text}");
     }
-    let upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
-                   Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: amqp\r\n";
+    let upgrade = "Connection: Upgrade\r\nUpgrade: h2c\r\n";
     assert_eq!(request(port, "GET /", upgrade).status, 501);
     assert_eq!(get(port, "/healthz").text(), "OK\n");
 }

@@ -96,6 +96,9 @@ impl ConnectOptions {
             let names = names.split([',', ' ']).filter(|name| !name.is_empty());
             names.map(str::to_owned).collect()
         });
+        // A certificate is the credential where there is no password.
+        let by_certificate = self.ssl_certificate.is_some() && password.is_none();
+        let mechanisms = mechanisms.or_else(|| by_certificate.then(|| vec!["EXTERNAL".into(), "ANONYMOUS".into()]));
         let given = password.is_some() || user.is_some() || mechanisms.is_some();
         Ok(given.then_some(Login { mechanisms, user, password }))
     }

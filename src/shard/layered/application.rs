@@ -17,7 +17,8 @@ impl<A: Upper> Application for Layered<A> {
     fn accepted(&mut self, id: ConnectionId, listener: &Listener, peer: Option<SocketAddr>, now: Time) {
         self.upper.accepted(id, listener, peer, now);
         if let Some(tls) = self.upper.listener_tls(listener) {
-            let connection = Connection::new(Phase::Accepted(tls), Transport::default(), self.memory.clone());
+            let connection =
+                Connection::new(Phase::Detecting { tls, matched: 0 }, Transport::default(), self.memory.clone());
             self.connections.insert(id, connection);
         }
     }

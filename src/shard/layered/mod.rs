@@ -23,7 +23,7 @@ use crate::security::TlsInfo;
 use crate::time::Time;
 use crate::transport::{tls, Error, Transport};
 use budget::Budget;
-use connection::{Connection, Phase};
+use connection::{Connection, Detected, Phase, TLS_HEADER};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -113,20 +113,25 @@ impl<A: Upper> Layered<A> {
     #[inline(never)]
     fn receive(&mut self, id: ConnectionId, bytes: Range, now: Time) {
         let Some(connection) = self.connections.get(id) else { return };
+        let input = match connection.detect(bytes.as_slice()) {
+            Detected::Tls(start) => &bytes.as_slice()[start..],
+            Detected::Nothing => return self.touched.push(id),
+            Detected::ClearText(earlier) => {
+                self.connections.remove(id);
+                if !earlier.is_empty() {
+                    self.upper.received(id, Range::copied(earlier), now);
+                }
+                return self.upper.received(id, bytes, now);
+            }
+        };
         let is_queued = !connection.waiting.is_empty();
         match &connection.phase {
-            Phase::Open => return self.decode(id, bytes.as_slice(), now),
+            Phase::Open => return self.decode(id, input, now),
             Phase::Ending(_) | Phase::Ended { .. } => return,
-            Phase::Accepted(handle) if !is_queued && bytes.as_slice().first() != Some(&tls::FIRST_BYTE) => {
-                if handle.allows_clear_text() {
-                    self.connections.remove(id);
-                    return self.upper.received(id, bytes, now);
-                }
-                connection.fail_handshake(tls::CLEAR_TEXT);
-            }
+            _ if input.is_empty() => {}
             _ if self.memory.is_full() => connection.fail_handshake("the router has reached its memoryLimit"),
-            Phase::Accepted(_) | Phase::Handshaking => {
-                connection.waiting.extend_from_slice(bytes.as_slice());
+            _ => {
+                connection.waiting.extend_from_slice(input);
                 connection.update_charge();
                 match connection.steps {
                     _ if is_queued => {}
@@ -216,10 +221,13 @@ impl<A: Upper> Layered<A> {
             _ => None,
         };
         let is_last = self.upper.is_finished(id);
-        if data.is_none() && !is_last && !connection.transport.has_output() {
+        if data.is_none() && !is_last && !connection.owes_header && !connection.transport.has_output() {
             return None;
         }
         let mut output = self.upper.spare_buffer();
+        if std::mem::take(&mut connection.owes_header) {
+            output.bytes.extend_from_slice(TLS_HEADER);
+        }
         connection.transport.send(data.as_ref().unwrap_or(&Transmit::default()), is_last, &mut output.bytes);
         self.upper.lent(&output);
         if let Some(data) = data {
