@@ -38,6 +38,8 @@ pub(crate) struct AddressDetails {
     pub traffic: Traffic,
     /// The ids of the other routers that have consumers.
     pub remote_routers: Vec<String>,
+    /// Unsettled deliveries, by the index of the neighbor that they went to.
+    pub outstanding: Vec<u32>,
     pub containers: u32,
     /// A distribution that [`crate::routing::Treatment`] cannot express.
     pub distribution: Option<&'static str>,
@@ -114,14 +116,21 @@ impl Dispatch {
     }
 
     fn router_details(&self) -> RouterDetails {
-        RouterDetails::default()
+        let traffic = Traffic { transit: self.router.transit().sent, ..Traffic::default() };
+        RouterDetails { traffic, nodes: self.router.routes().iter().count() as u64, ..RouterDetails::default() }
     }
 
-    fn address_details(&self, _row: &AddressRow) -> AddressDetails {
-        AddressDetails::default()
+    fn address_details(&self, row: &AddressRow) -> AddressDetails {
+        AddressDetails {
+            traffic: Traffic { transit: self.router.address_transit(row.id), ..Traffic::default() },
+            remote_routers: self.router.remote_router_ids(row.id),
+            outstanding: self.router.outstanding_by_neighbor(row.id),
+            ..AddressDetails::default()
+        }
     }
 
-    fn link_details(&self, _row: &LinkRow) -> LinkDetails {
-        LinkDetails::default()
+    fn link_details(&self, row: &LinkRow) -> LinkDetails {
+        let (link_type, priority) = self.describe_router_link(&row.routing).unzip();
+        LinkDetails { link_type, priority, ..LinkDetails::default() }
     }
 }

@@ -147,7 +147,7 @@ pub const ADDRESS: &[Column<AddressRow, AddressDetails>] = &[
     figure("deliveriesFromContainer", none, "Deliveries from the router itself"),
     detail_figure("deliveriesEgressRouteContainer", |_, more, out| out.ulong(more.traffic.egress_route_container), "Deliveries to route containers"),
     detail_figure("deliveriesIngressRouteContainer", |_, more, out| out.ulong(more.traffic.ingress_route_container), "Deliveries from route containers"),
-    column("transitOutstanding", List, null, "Outstanding deliveries by router"),
+    detail("transitOutstanding", List, |_, more, out| out.or_null(Some(&more.outstanding).filter(|all| !all.is_empty()), |out, all| out.list(all, |out, count| out.uint(*count))), "Unsettled deliveries, by the router.node index of their next hop"),
     figure("trackedDeliveries", |row, out| out.long(row.depth_messages as i64), "Deliveries that are in the router"),
     column("priority", Integer, |row, out| out.int(row.attributes.priority.map_or(-1, i32::from)), "Priority of its messages; -1: their own"),
     detail_figure("deliveriesRedirectedToFallback", |_, more, out| out.ulong(more.traffic.redirected_to_fallback), "Deliveries to fallback destinations"),

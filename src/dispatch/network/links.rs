@@ -5,7 +5,7 @@
 
 use super::{Neighbor, RouterLink, PRIORITIES};
 use crate::dispatch::{find, Dispatch, Notification, Report};
-use crate::engine::{AttachFields, Event, LinkAnswer, RemoteAttach, RemoteError, Source, Target};
+use crate::engine::{AttachFields, Engine, Event, LinkAnswer, RemoteAttach, RemoteError, Source, Target};
 use crate::ids::{ConnectionId, LinkHandle, LinkId, Port, SessionNumber};
 use crate::link::{Direction, Role, Terminus};
 use crate::mesh::Forwarding;
@@ -280,23 +280,38 @@ impl Dispatch {
         }
     }
 
-    /// Completes the management row of a router link. Returns its `linkType` and priority.
-    pub(in crate::dispatch) fn describe_router_link(&self, row: &mut LinkRow) -> Option<(&'static str, u8)> {
-        let Port { connection, link } = row.port;
-        let peer = self.peers.get(connection.index as usize)?.as_ref().filter(|peer| peer.id == connection)?;
-        let neighbor = peer.neighbor.as_ref().filter(|_| row.address.is_none())?;
-        let position = |links: &[RouterLink]| links.iter().position(|data| data.handle == link);
-        row.direction = peer.engine.link_direction(link)?;
-        if row.direction == Direction::Outgoing {
-            (row.credit_available, row.unsettled) = (peer.engine.send_credit(link), peer.engine.link_unsettled(link));
-            row.undelivered = position(&neighbor.outgoing).map_or(0, |priority| neighbor.queues[priority].len() as u32);
+    /// Returns the neighbor and engine of a link, if it is a router link.
+    fn router_link_owner(&self, row: &LinkRow) -> Option<(&Neighbor, &Engine)> {
+        let id = row.port.connection;
+        let peer = self.peers.get(id.index as usize)?.as_ref().filter(|peer| peer.id == id)?;
+        let is_router_link = |neighbor: &&Neighbor| {
+            neighbor.sends_on(row.port.link)
+                || neighbor.control.has_link(row.port.link)
+                || row.address.is_none() && row.credit_window.is_some()
+        };
+        Some((peer.neighbor.as_deref().filter(is_router_link)?, &peer.engine))
+    }
+
+    /// Adds to a router link's management row what only its engine knows.
+    pub(in crate::dispatch) fn complete_router_link_row(&self, row: &mut LinkRow) {
+        let (Some((neighbor, engine)), link) = (self.router_link_owner(row), row.port.link) else { return };
+        if neighbor.sends_on(link) {
+            (row.credit_available, row.unsettled) = (engine.send_credit(link), engine.link_unsettled(link));
+            let priority = neighbor.outgoing.iter().position(|data| data.handle == link);
+            row.undelivered = priority.map_or(0, |priority| neighbor.queues[priority].len() as u32);
+            row.address = neighbor.control.has_link(link).then(|| "Lqdhello".to_owned());
         } else {
-            row.credit_available = peer.engine.link_credit(link);
+            (row.direction, row.credit_available) = (Direction::Incoming, engine.link_credit(link));
         }
-        if neighbor.control.has_link(link) {
-            row.address = (row.direction == Direction::Outgoing).then(|| "Lqdhello".to_owned());
+    }
+
+    /// Returns a router link's `linkType` and priority.
+    pub(in crate::dispatch) fn describe_router_link(&self, row: &LinkRow) -> Option<(&'static str, u8)> {
+        let (neighbor, _) = self.router_link_owner(row)?;
+        if neighbor.control.has_link(row.port.link) {
             return Some(("router-control", PRIORITIES as u8 - 1));
         }
+        let position = |links: &[RouterLink]| links.iter().position(|data| data.handle == row.port.link);
         let priority = position(&neighbor.outgoing).or_else(|| position(&neighbor.incoming));
         Some(("inter-router", priority.map_or(DEFAULT_PRIORITY, |priority| priority as u8)))
     }

@@ -167,6 +167,10 @@ impl Router {
         self.network.transit
     }
 
+    pub(crate) fn address_transit(&self, id: AddressId) -> u64 {
+        self.addresses.get(id).map_or(0, |address| address.transit.sent)
+    }
+
     /// Installs a route table. Every reachable router has an address, which carries replies and management.
     pub(crate) fn set_routes(&mut self, routes: Arc<RouteTable>, now: Time) {
         self.begin(now);
