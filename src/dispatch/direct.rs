@@ -262,6 +262,11 @@ impl Dispatch {
                 cost = cost.saturating_add(told.count as u64);
                 continue;
             }
+            if let Some(count) = self.router.settle_copies(left, state) {
+                at += count;
+                cost = cost.saturating_add(count as u64);
+                continue;
+            }
             let Settled { delivery, wire, .. } = left[0];
             cost = cost.saturating_add(self.receiver_disposition(id, delivery, wire, state.clone(), true, now));
             at += 1;

@@ -203,7 +203,7 @@ impl Router {
     }
 
     /// All of a delivery or copy is out.
-    fn sent(&mut self, slot: Slot) {
+    pub(super) fn sent(&mut self, slot: Slot) {
         let record = &mut self.deliveries[slot];
         let link_id = record.out_link;
         let was_busy = record.take(SENDING);

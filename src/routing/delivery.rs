@@ -286,7 +286,7 @@ impl List {
 pub struct Deliveries {
     records: Vec<Delivery>,
     /// Of messages: the highest outcome of their copies so far. As long as the last one that has any needs it.
-    outcomes: Vec<Option<Box<State>>>,
+    outcomes: Vec<Option<State>>,
     /// Bytes of their encodings.
     outcome_bytes: usize,
     /// Slots of free records, the one freed last at the end. (Not a list through the records: so that the processor can fetch
@@ -360,7 +360,7 @@ impl Deliveries {
 
     /// Of a message: the highest outcome of its copies so far.
     pub fn outcome(&self, message: Slot) -> Option<&State> {
-        self.outcomes.get(message as usize)?.as_deref()
+        self.outcomes.get(message as usize)?.as_ref()
     }
 
     pub fn set_outcome(&mut self, message: Slot, state: State) {
@@ -373,14 +373,11 @@ impl Deliveries {
         let fits = self.outcome_bytes + state.encoded_len() <= OUTCOME_BYTES_MAX;
         let state = if fits { state } else { state.without_fields() };
         self.outcome_bytes += state.encoded_len();
-        match kept {
-            Some(kept) => **kept = state,
-            empty => *empty = Some(Box::new(state)),
-        }
+        *kept = Some(state);
     }
 
     pub fn take_outcome(&mut self, message: Slot) -> Option<State> {
-        let state = *self.outcomes.get_mut(message as usize)?.take()?;
+        let state = self.outcomes.get_mut(message as usize)?.take()?;
         self.outcome_bytes -= state.encoded_len();
         Some(state)
     }

@@ -38,6 +38,7 @@ mod latency;
 mod link;
 mod loss;
 mod multicast;
+mod multicast_batch;
 mod name;
 mod network;
 mod own;

@@ -243,12 +243,15 @@ impl Router {
     /// Keeps the highest outcome of a message's copies. A copy settled without one was taken.
     pub(super) fn rank_outcome(&mut self, copy: Slot, state: Option<State>) {
         let state = state.unwrap_or(State::ACCEPTED);
+        self.keep_highest_outcome(copy, &state);
+        self.count_outcome(copy, &Some(state));
+    }
+
+    #[inline]
+    pub(super) fn keep_highest_outcome(&mut self, copy: Slot, state: &State) {
         let message = self.deliveries[copy].parent();
-        let best = self.deliveries.outcome(message).map_or(0, |best| rank(best.kind));
-        let state = Some(state);
-        self.count_outcome(copy, &state);
-        if let Some(state) = state.filter(|state| rank(state.kind) > best) {
-            self.deliveries.set_outcome(message, state);
+        if rank(state.kind) > self.deliveries.outcome(message).map_or(0, |best| rank(best.kind)) {
+            self.deliveries.set_outcome(message, state.clone());
         }
     }
 

@@ -36,7 +36,7 @@ const WAITS: u16 = COMPLETE | CREDIT | DEPTH;
 
 /// Access to the payloads of a batch of waiting deliveries.
 #[derive(Clone, Copy)]
-pub(crate) struct Payloads<'a>(&'a Deliveries);
+pub(crate) struct Payloads<'a>(pub(super) &'a Deliveries);
 
 impl<'a> Payloads<'a> {
     #[inline]
@@ -144,7 +144,9 @@ impl Router {
     #[inline]
     pub fn has_waiting(&self) -> bool {
         let address = self.work.front().and_then(|id| self.addresses.get(*id));
-        address.is_some_and(|address| !address.waiting.is_empty())
+        address.is_some_and(|address| {
+            !address.waiting.is_empty() || address.treatment == Treatment::Multicast && !address.candidates.is_empty()
+        })
     }
 
     /// The first deliveries that wait at the address whose turn it is go to a consumer, as far as they are usual and of one sender: as
@@ -178,7 +180,8 @@ impl Router {
         let address_id = *self.work.front()?;
         let address = self.addresses.get_mut(address_id)?;
         if address.waiting.is_empty() {
-            return None;
+            return (address.treatment == Treatment::Multicast)
+                .then(|| self.assign_copies(address_id, items, payloads, takes))?;
         }
         let first = &self.deliveries[address.waiting.head];
         let (in_link, in_wire, message_format) = (first.in_link, first.in_wire, first.message_format);

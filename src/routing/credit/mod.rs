@@ -380,7 +380,7 @@ impl AddressCredit {
     #[inline(never)]
     fn copies_assigned(&mut self, consumer: ConsumerSlot, count: u32, settled: bool) {
         if let Consumers::Multicast(multicast) = &mut self.consumers {
-            (0..count).for_each(|_| multicast.assigned(consumer.0, settled, self.now));
+            multicast.assigned(consumer.0, count, settled, self.now);
             self.set_share();
         }
     }

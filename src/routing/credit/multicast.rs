@@ -157,12 +157,12 @@ impl Multicast {
         });
     }
 
-    /// A copy is assigned.
-    pub(super) fn assigned(&mut self, slot: u32, settled: bool, now: Time) {
+    /// Copies are assigned.
+    pub(super) fn assigned(&mut self, slot: u32, count: u32, settled: bool, now: Time) {
         let accepted = self.accepted;
         self.change(slot, now, |member| {
-            member.consumer.assigned(1, settled);
-            member.taken = (member.taken + 1).min(accepted);
+            member.consumer.assigned(count, settled);
+            member.taken = (member.taken + u64::from(count)).min(accepted);
         });
     }
 
