@@ -25,6 +25,9 @@ class Comparison:
     def _interleave(self, targets: dict[str, Target], arguments: list[str]) -> Runs:
         timing = ["--duration", str(self.seconds), "--warm-up", str(min(1, self.seconds / 3))]
         runs: Runs = {name: [] for name in targets}
+        for target in targets.values():
+            # The first messages pay for route computation and lazily loaded code.
+            target.measure([*arguments, "--count", "50"])
         for _ in range(self.rounds):
             for name, target in targets.items():
                 figures = target.measure([*arguments, *timing])

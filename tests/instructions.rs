@@ -31,6 +31,10 @@ const OPERATIONS: &str = "RINGWAY_OPERATIONS";
 #[ignore = "run under callgrind by the others"]
 fn one_scenario() {
     let (Ok(name), Ok(count)) = (std::env::var(NAME), std::env::var(OPERATIONS)) else { return };
+    #[cfg(feature = "sim")]
+    if let Some((_, workload, _)) = paths::PATHS.iter().find(|path| path.0 == name) {
+        return workload.run(count.parse().expect("a number of messages"));
+    }
     find(&name)(count.parse().expect("a number of operations"));
 }
 
@@ -121,6 +125,29 @@ fn a_message_costs_the_rooms_what_it_may() {
         if is_optimised() {
             let each = instructions(name, COUNT);
             assert!(each <= bar, "{name}: {each}");
+        }
+    }
+}
+
+#[cfg(feature = "sim")]
+mod paths {
+    use ringway::sim::workload::Workload;
+
+    /// Each path with its limit of instructions per message sent, in the `release-fast` profile.
+    pub const PATHS: [(&str, Workload, f64); 4] = [
+        ("dispatch/anonymous", Workload::Anonymous, 6000.0),
+        ("dispatch/multicast-8", Workload::Multicast, 20_000.0),
+        ("dispatch/cross-shard", Workload::CrossShard, 10_000.0),
+        ("dispatch/three-routers", Workload::Transit, 8000.0),
+    ];
+
+    #[test]
+    fn anonymous_multicast_cross_shard_and_transit_stay_within_their_limits() {
+        PATHS.iter().for_each(|(_, workload, _)| workload.run(super::COUNT));
+        if super::is_optimised() {
+            for (name, each, limit) in PATHS.map(|(name, _, limit)| (name, super::instructions(name, 2000), limit)) {
+                assert!(each > 0.0 && each <= limit, "{name}: {each} instructions, limit {limit}");
+            }
         }
     }
 }

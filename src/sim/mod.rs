@@ -26,6 +26,7 @@ pub mod scenario;
 mod shards;
 pub mod shrink;
 mod simulation;
+pub mod workload;
 pub mod world;
 
 pub use simulation::{run, run_plan, run_traced, Failure, Summary};
