@@ -160,8 +160,6 @@ fn check_says_ok_or_every_error_with_its_line() {
         stderr(&output),
         format!(
             "{path}:2: listener: unknown attribute 'prot'; did you mean 'port'?\n\
-             {path}:4: sslProfile: not served by this version (TLS): take it out, or start with --allow-unsupported, \
-             then it is left out\n\
              {path}:4: sslProfile: 'name' is needed: others refer to it\n\
              {path}:5: sslProfile: '#' starts a comment, so the value of 'password' ends in front of it (warning)\n"
         )

@@ -137,7 +137,7 @@ fn bodies_that_can_t_be_are_refused_and_change_nothing() {
         ),
         ("listener", vec![("authenticatePeer", text("perhaps"))], Status::BadRequest, "Invalid value"),
         ("listener", vec![("type", text("connector"))], Status::BadRequest, "Conflicting values for 'type'"),
-        ("listener", vec![("sslProfile", text("p"))], Status::BadRequest, "not served by this version"),
+        ("listener", vec![("requireSsl", text("yes"))], Status::BadRequest, "needs an sslProfile"),
         ("connector", vec![("port", text("1"))], Status::NotImplemented, "not served by this version"),
         ("router.config.linkRoute", vec![("prefix", text("x"))], Status::BadRequest, "'direction'"),
         ("router.config.linkRoute", vec![("dir", text("in")), ("direction", text("in"))], Status::BadRequest, "Both"),
@@ -350,7 +350,7 @@ fn the_types_are_those_that_tools_expect() {
         };
         list.iter().map(text).collect::<Vec<String>>()
     };
-    assert_eq!(of(&mut agent, "GET-OPERATIONS", "sslProfile"), ["CREATE", "DELETE", "READ"]);
+    assert_eq!(of(&mut agent, "GET-OPERATIONS", "sslProfile"), ["CREATE", "UPDATE", "DELETE", "READ"]);
     assert_eq!(of(&mut agent, "GET-OPERATIONS", "router.link"), ["UPDATE", "READ"]);
     assert_eq!(of(&mut agent, "GET-OPERATIONS", "dummy"), ["CREATE", "READ", "UPDATE", "DELETE", "CALLME"]);
     assert_eq!(

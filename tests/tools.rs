@@ -245,10 +245,7 @@ fn a_refusal_is_an_exit_code_and_a_reason() {
     assert_eq!(failure(&["manage", "read", "spare"]), "unexpected arguments: spare (use --type, --name or --identity)");
     let nobody = failure(&["stat", "-r", "nobody", "-t", "0.5"]);
     assert!(nobody.contains("_topo/0/nobody/$management"), "{nobody}");
-    assert_eq!(
-        failure(&["stat", "--ssl-certificate", "x"]),
-        "--ssl-certificate: TLS isn't available yet; connect without it"
-    );
+    assert!(failure(&["stat", "--ssl-certificate", "x"]).starts_with("cannot read certificates from x"));
     assert_eq!(
         refused(run(&["manage", "create", "--stdin"], "{")).split(':').next(),
         Some("the standard input is no JSON map or list of maps")

@@ -34,7 +34,6 @@ fn telemetry_of_a_compute_node() {
         [
             "5: router: mode: edge: (links between routers): the router is standalone",
             "7: router: saslConfigDir: (SASL beyond ANONYMOUS): the directory isn't read",
-            "11: sslProfile 'uplink': (TLS): it is left out",
             "19: connector 'telemetry.site-a.example.com': (connections that the router makes): it isn't made",
         ]
     );
@@ -66,12 +65,10 @@ fn rpc_between_controllers() {
         [
             "2: router: mode: interior: (links between routers): the router is standalone",
             "4: router: saslConfigDir: (SASL beyond ANONYMOUS): the directory isn't read",
-            "13: listener: sslProfile: (TLS): the listener stays closed",
             "14: listener: saslMechanisms: PLAIN: (SASL beyond ANONYMOUS): it isn't offered",
             "15: listener: authenticatePeer: yes: (SASL beyond ANONYMOUS): the listener stays closed",
             "22: listener: role: inter-router: (links to routers and brokers): the listener stays closed",
             "27: connector '172.16.2.11': (connections that the router makes): it isn't made",
-            "34: sslProfile 'internal_tls': (TLS): it is left out",
         ]
     );
     assert_eq!(
@@ -91,13 +88,10 @@ fn devices_in_json() {
     assert_eq!(
         unsupported,
         [
-            "23: listener: requireSsl: yes: (TLS): the listener stays closed",
-            "24: listener: sslProfile: (TLS): the listener stays closed",
             "25: listener: saslPlugin: (SASL beyond ANONYMOUS): the listener stays closed",
             "26: listener: saslMechanisms: PLAIN: (SASL beyond ANONYMOUS): it isn't offered",
             "26: listener: saslMechanisms: EXTERNAL: (SASL beyond ANONYMOUS): it isn't offered",
             "27: listener: authenticatePeer: yes: (SASL beyond ANONYMOUS): the listener stays closed",
-            "40: sslProfile 'external': (TLS): it is left out",
             "46: authServicePlugin 'tenants': (SASL beyond ANONYMOUS): it is left out",
             "53: connector 'broker': (connections that the router makes): it isn't made",
             "62: linkRoute 'event/': (link routes): its links aren't routed",
@@ -122,11 +116,8 @@ fn brokers_of_two_sites() {
             "20: listener: role: inter-router: (links to routers and brokers): the listener stays closed",
             "24: listener: saslMechanisms: EXTERNAL: (SASL beyond ANONYMOUS): it isn't offered",
             "25: listener: authenticatePeer: yes: (SASL beyond ANONYMOUS): the listener stays closed",
-            "26: listener: requireSsl: yes: (TLS): the listener stays closed",
-            "27: listener: sslProfile: (TLS): the listener stays closed",
             "30: connector 'broker-west': (connections that the router makes): it isn't made",
             "36: connector 'amq-east': (connections that the router makes): it isn't made",
-            "44: sslProfile 'sites': (TLS): it is left out",
             "50: address: waypoint: yes: (waypoints and phases): messages go straight on",
             "52: autoLink 'orders': (autolinks): the link isn't attached",
             "57: autoLink 'orders': (autolinks): the link isn't attached",

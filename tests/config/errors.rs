@@ -51,7 +51,6 @@ fn what_this_version_does_not_serve_says_so() {
     for (section, lines) in [
         ("connector", ""),
         ("connector", "name: x\nhost: b\nport: amqps\nverifyHostName: no"),
-        ("sslProfile", "name: x"),
         ("ssl-profile", "name: x\ncert-db: /a"),
         ("authServicePlugin", "name: x"),
         ("linkRoute", "prefix: q.\ndir: in"),
@@ -189,8 +188,7 @@ fn sections_that_are_not_served_are_checked_all_the_same() {
 #[test]
 fn a_profile_may_stand_behind_what_uses_it() {
     let text = "listener {\n sslProfile: p\n}\nsslProfile {\n name: p\n}\n";
-    let found = errors(text);
-    assert!(found.len() == 2 && found.iter().all(|found| found.contains("(TLS)")), "{found:?}");
+    assert_eq!(load(text, "f.conf").unwrap().listeners.len(), 1);
 }
 
 #[test]

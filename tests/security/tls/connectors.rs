@@ -6,7 +6,7 @@ use crate::support::programs::Running;
 use std::ffi::OsStr;
 
 fn connector(pki: &Pki, port: u16, attributes: &str) -> String {
-    let target = format!("host: localhost\nsocketAddressFamily: IPv4\nport: {port}");
+    let target = format!("host: localhost\nprotocolFamily: IPv4\nport: {port}");
     format!("{}connector {{\n{target}\nsslProfile: client\n{attributes}\n}}\n", pki.profile("client", ""))
 }
 
