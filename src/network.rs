@@ -197,3 +197,13 @@ impl NetworkUpdate {
         }
     }
 }
+
+/// Names a link that a Ringway edge attaches for an address. The name tells the interior the edge's key for it.
+pub(crate) fn edge_link_name(serial: u64, key: &str) -> String {
+    format!("edge.{serial}/{key}")
+}
+
+/// The inverse of [`edge_link_name`].
+pub(crate) fn edge_link_key(name: &str) -> Option<&str> {
+    Some(name.strip_prefix("edge.")?.split_once('/')?.1)
+}

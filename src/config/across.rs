@@ -22,6 +22,7 @@ pub(super) fn check(sections: &[Checked], default_mode: &str, report: &mut Repor
         if matches!(section.entity.name, "listener" | "connector") {
             role(section, mode.unwrap_or(default_mode), report);
             failover_urls(section, report);
+            message_components(section, report);
         }
         port(section, report);
         if section.is_broken {
@@ -79,6 +80,34 @@ fn role(section: &Checked, mode: &str, report: &mut Report) {
         _ => return,
     };
     section.error("role", text, report);
+}
+
+/// What `messageLoggingComponents` can name: the message properties in wire order, then the application properties.
+pub(crate) const MESSAGE_COMPONENTS: [&str; 14] = [
+    "message-id",
+    "user-id",
+    "to",
+    "subject",
+    "reply-to",
+    "correlation-id",
+    "content-type",
+    "content-encoding",
+    "absolute-expiry-time",
+    "creation-time",
+    "group-id",
+    "group-sequence",
+    "reply-to-group-id",
+    "app-properties",
+];
+
+fn message_components(section: &Checked, report: &mut Report) {
+    let Some(Value::List(names)) = section.stated("messageLoggingComponents") else { return };
+    let known = || MESSAGE_COMPONENTS.into_iter().chain(["all", "none"]);
+    for name in names.iter().filter(|name| !known().any(|known| known == *name)) {
+        let text =
+            format!("messageLoggingComponents: unknown component '{name}'{}", did_you_mean(closest(name, known())));
+        section.warning("messageLoggingComponents", text, report);
+    }
 }
 
 fn failover_urls(section: &Checked, report: &mut Report) {

@@ -31,6 +31,7 @@ mod tls;
 mod types;
 mod value;
 
+pub(crate) use across::MESSAGE_COMPONENTS;
 pub(crate) use create::create_section;
 pub use create::{create, Created};
 pub(crate) use encoding::decode;

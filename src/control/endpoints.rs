@@ -21,6 +21,11 @@ impl Services {
             is_connector: section.entity == "connector",
             access: self.access_rules(section)?,
             connector: None,
+            logged_components: section
+                .list("messageLoggingComponents")
+                .into_iter()
+                .filter(|name| name != "none")
+                .collect(),
             login: (section.entity == "connector").then(|| login(section)),
             open_properties: open_properties(section)?,
         };

@@ -89,7 +89,13 @@ impl Management {
         let task = move |dispatch: &mut crate::dispatch::Dispatch, now| dispatch.apply_network_update(update, now);
         match shard {
             Some(shard) => self.shards.run(shard.0.into(), task).await,
-            None => self.shards.run_all(task).await,
+            None => {
+                self.shards.run_all(task).await;
+                // Once the news is forwarded, messages for the address can reach any shard. So wait for all of them.
+                for shard in 0..self.shards.len() {
+                    self.shards.call(shard, |_, _| ()).await;
+                }
+            }
         }
     }
 

@@ -30,6 +30,7 @@ mod listen;
 pub mod log;
 mod management;
 mod memory;
+mod message_log;
 mod password;
 mod policy;
 mod refusals;

@@ -98,6 +98,12 @@ impl Management {
                 self.services.refusals.log(self.reporter.borrow_mut().log(), connection, reason)
             }
             Notification::Transport(connection, event) => self.handle_transport_event(connection, event),
+            Notification::Uplink(line) => self.reporter.borrow_mut().log().write(
+                crate::log::Module::RouterCore,
+                crate::log::Level::Info,
+                format_args!("{line}"),
+            ),
+            Notification::Message(message) => super::message_log::write(self.reporter.borrow_mut().log(), &message),
             Notification::Reply { ticket, value } => self.shards.reply(ticket, value),
         }
     }

@@ -176,6 +176,7 @@ impl Dispatch {
     ) -> Option<Destination<'a>> {
         let reader = &mut self.annotations.reader;
         reader.read_payload(payload, complete, find(&mut self.peers, id)?.trust(), self.router.routes());
+        reader.follow_link(find(&mut self.peers, id)?, self.router.port(link)?.link);
         self.router.set_envelope(link, reader.envelope);
         let to = reader.to()?;
         let Some(copy) = scratch.get_mut(..to.len()) else { return Some(Destination::Undecodable) };

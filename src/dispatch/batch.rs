@@ -138,6 +138,7 @@ impl Dispatch {
     fn read_group(&mut self, id: ConnectionId, link: LinkId, run: &Arrivals, items: &[Arrived]) -> Option<Group> {
         let (first, reader) = (run.payload_bytes(items.first()?), &mut self.annotations.reader);
         reader.read(first, find(&mut self.peers, id)?.trust(), self.router.routes());
+        reader.follow_link(find(&mut self.peers, id)?, run.link);
         if reader.finding != Finding::Routable || !reader.applies_to(first) {
             return None;
         }

@@ -33,6 +33,8 @@ pub struct Facts {
     pub(crate) cost: u32,
     /// The peer is a Ringway router in an inter-router or edge role.
     pub(crate) is_ringway: bool,
+    /// An edge router's connection to an interior router that is not its active uplink.
+    pub(crate) is_standby: bool,
     /// Set before the first decrypted byte arrives.
     pub(crate) tls: Option<Arc<TlsInfo>>,
 }

@@ -117,7 +117,11 @@ impl Dispatch {
 
     fn router_details(&self) -> RouterDetails {
         let traffic = Traffic { transit: self.router.transit().sent, ..Traffic::default() };
-        RouterDetails { traffic, nodes: self.router.routes().iter().count() as u64, ..RouterDetails::default() }
+        RouterDetails {
+            traffic,
+            nodes: if self.router.uplink().is_some() { 0 } else { self.router.routes().iter().count() as u64 },
+            ..RouterDetails::default()
+        }
     }
 
     fn address_details(&self, row: &AddressRow) -> AddressDetails {

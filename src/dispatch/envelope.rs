@@ -19,6 +19,8 @@ pub(super) enum Trust {
     None,
     /// They may name the destination.
     Destination,
+    /// The peer is an edge router: they may also mark the message as pre-settled.
+    Edge,
     /// The peer is an interior router.
     Path,
 }
@@ -26,7 +28,8 @@ pub(super) enum Trust {
 impl Peer {
     #[inline]
     pub(super) fn trust(&self) -> Trust {
-        match self.neighbor {
+        match &self.neighbor {
+            Some(neighbor) if neighbor.is_edge && !self.is_uplink() => Trust::Edge,
             Some(_) => Trust::Path,
             None if self.engine.settings().strip_incoming => Trust::None,
             None => Trust::Destination,
@@ -61,6 +64,19 @@ impl EnvelopeReader {
     #[inline]
     pub fn to(&self) -> Option<&str> {
         Some(self.to.as_str()).filter(|to| !to.is_empty())
+    }
+
+    /// Replaces the last result's destination by that of the link, if the link stands for one address.
+    #[inline]
+    pub fn follow_link(&mut self, peer: &Peer, link: crate::ids::LinkHandle) {
+        let name = peer.proxied_key(link).and_then(crate::routing::Name::from_key);
+        if let Some(name) = name.filter(|name| (name.rest, Some(name.phase)) != (&self.to, self.envelope.phase)) {
+            self.to.clear();
+            // Normalization removes exactly these slashes.
+            self.to.extend(["/", name.rest, "/"]);
+            // The result no longer follows from the preamble alone.
+            (self.envelope.phase, self.context.1) = (Some(name.phase), u64::MAX);
+        }
     }
 
     /// Whether the last result also holds for this message.
@@ -105,6 +121,7 @@ impl EnvelopeReader {
         self.envelope =
             Envelope { phase, is_stream: integer(found.stream).is_some_and(|flag| flag > 0), ..Envelope::default() };
         if trust != Trust::Path {
+            self.envelope.is_presettled = is_presettled && trust == Trust::Edge;
             return;
         }
         let trace = found.trace.unwrap_or_default();

@@ -32,6 +32,7 @@ mod events;
 mod handshake;
 pub(crate) mod link_route;
 mod logging;
+mod message_log;
 mod moving;
 mod network;
 mod notes;
@@ -54,6 +55,7 @@ mod transport;
 pub(crate) use access::{AccessEvent, AccessRules, Authenticator, Conversation, SaslMessage};
 pub use connections::{ConnectionRow, CONNECTION_BYTES};
 pub(crate) use connector::ConnectorEvent;
+pub(crate) use message_log::CapturedMessage;
 pub use moving::Moved;
 pub(crate) use notification::Notification;
 pub(crate) use profile::Profile;
@@ -65,7 +67,7 @@ pub(crate) use transport::TransportEvent;
 use crate::engine::{self, Engine, Event, LinkAnswer, RemoteAttach, RemoteError, Transfer, Transmit};
 use crate::ids::{ConnectionId, DeliveryId, LinkHandle, LinkId, Port, ShardId, WireDelivery};
 use crate::limits;
-use crate::link::Terminus;
+use crate::link::{Direction, Terminus};
 use crate::outcome::Fault;
 use crate::payload::{Packer, Pool, Range};
 use crate::routing::{Arrival, Attach, Router, RouterSettings};
@@ -125,11 +127,13 @@ struct Peer {
     away: Option<Box<Away>>,
     /// It is deferred until this shard takes more.
     rests_for: Option<ShardId>,
+    message_tap: Option<Box<message_log::MessageTap>>,
     routed: Option<Box<link_route::RoutedLinks>>,
     /// The control thread knows it as a container.
     is_container: bool,
-    /// Present on an open inter-router connection.
+    /// Present on a connection that carries messages to another router.
     neighbor: Option<Box<network::Neighbor>>,
+    edge: Option<Box<network::EdgeConnection>>,
 }
 
 pub struct Dispatch {
@@ -193,9 +197,11 @@ impl Peer {
             moving: None,
             away: None,
             rests_for: None,
+            message_tap: None,
             routed: None,
             is_container: false,
             neighbor: None,
+            edge: None,
         }
     }
 
@@ -340,11 +346,16 @@ impl Dispatch {
                     self.outputs.lend(&mut peer.engine, &mut peer.output_bytes);
                 }
                 let (mut event, is_neighbor) = (peer.engine.poll_batch()?, peer.neighbor.is_some());
+                let is_edge = peer.edge.is_some();
                 if peer.routed.is_some() {
                     match self.routed_event(id, event, now) {
                         Ok(cost) => return Some(cost),
                         Err(other) => event = other,
                     }
+                }
+                if is_edge {
+                    let Some(other) = self.edge_event(id, event, now) else { return Some(1) };
+                    event = other;
                 }
                 let event = if is_neighbor { self.neighbor_event(id, event) } else { Some(event) };
                 event.map_or(1, |event| self.event(id, event, now))
@@ -537,6 +548,7 @@ impl Dispatch {
         }
         self.requester_gone(connection, now);
         self.container_closed(id);
+        self.close_edge_connection(id, now);
         self.connection_over_elsewhere(id);
         self.unguard(id, now);
         self.connector_closed(id, error.as_deref());
@@ -550,6 +562,10 @@ impl Dispatch {
         self.deliveries_in += 1;
         if let Some(peer) = find(&mut self.peers, id) {
             peer.facts.last_delivery = Some(now);
+            if peer.edge.as_ref().is_some_and(|edge| edge.is_channel_link(transfer.link)) {
+                self.receive_report(id, transfer.wire, &transfer.payload, transfer.more, now);
+                return RARE_EVENT_COST;
+            }
             if peer.neighbor.as_ref().is_some_and(|neighbor| neighbor.is_control_link(transfer.link)) {
                 self.receive_control(id, transfer.wire, &transfer.payload, transfer.more);
                 return RARE_EVENT_COST;
@@ -667,6 +683,9 @@ impl Dispatch {
         }
         let Some(peer) = find(&mut self.peers, id) else { return };
         note_pending(&mut self.pending, peer);
+        if peer.message_tap.is_some() {
+            peer.capture_messages(Direction::Incoming, bytes.as_slice(), &mut self.notifications);
+        }
         peer.engine.handle_input(bytes, now);
         if peer.is_heard() {
             self.pump(id, EVENTS_AT_ONCE, now);
@@ -685,12 +704,14 @@ impl Dispatch {
         if let Some(engine) = self.engine(id) {
             engine.handle_timeout(now);
         }
+        self.handle_heartbeat_timeout(id, now);
     }
 
     /// When to call `handle_timeout` though nothing happens.
     #[inline]
     pub fn connection_timeout(&mut self, id: ConnectionId) -> Option<Time> {
-        find(&mut self.peers, id)?.engine.poll_timeout()
+        let peer = find(&mut self.peers, id)?;
+        crate::time::earliest([peer.engine.poll_timeout(), peer.heartbeat_timeout()])
     }
 
     /// Whether bytes are to be read at all now.
@@ -776,6 +797,11 @@ impl Dispatch {
             self.outputs.lend(&mut peer.engine, &mut peer.output_bytes);
         }
         let transmit = peer.engine.poll_transmit();
+        if let (Some(_), Some(transmit)) = (&peer.message_tap, &transmit) {
+            transmit
+                .slices()
+                .for_each(|bytes| peer.capture_messages(Direction::Outgoing, bytes, &mut self.notifications));
+        }
         self.outputs.note_polled(transmit.as_ref(), &mut peer.output_bytes);
         if peer.engine.has_work() {
             if !peer.deferred {

@@ -76,7 +76,10 @@ impl Dispatch {
 
     /// A peer attaches a link: here, at its owner's, or where the connection then lives.
     pub(super) fn attach_asked(&mut self, id: ConnectionId, link: LinkHandle, attach: Box<RemoteAttach>, now: Time) {
-        if self.attach_router_link(id, link, &attach) || self.route_link(id, link, &attach) {
+        if self.attach_router_link(id, link, &attach)
+            || self.attach_edge_link(id, link, &attach, now)
+            || self.route_link(id, link, &attach)
+        {
             return;
         }
         self.decline_source_options(id, link, &attach, now);

@@ -55,6 +55,7 @@ impl Dispatch {
                 let payload = if count == 0 { Payload::new() } else { self.packer.pack(bytes.take(count)).into() };
                 self.handle_signal(to, signal, payload);
             }
+            Message::EdgeRouting(id, message) => self.handle_edge_routing(from, id, message, now),
             Message::Forwarding(message) => {
                 let count = if let crate::mesh::Forwarding::Transmit { bytes, .. } = message { bytes } else { 0 };
                 let payload = bytes.payload(count, &mut self.packer);

@@ -18,6 +18,8 @@ pub(crate) enum Notification {
     Network(crate::network::NetworkEvent),
     /// A line for the log, from `Dispatch::warn`.
     Warning(String),
+    /// A line for the log: an edge router's uplink has changed.
+    Uplink(String),
     /// The result of a function that the control thread ran on this shard.
     Reply {
         ticket: u64,
@@ -25,6 +27,8 @@ pub(crate) enum Notification {
     },
     /// A TLS or WebSocket event of connection `[Cn]`.
     Transport(u64, super::TransportEvent),
+    /// A message for the MESSAGE log.
+    Message(Box<super::CapturedMessage>),
     /// An event for the connector with this entity number.
     Connector(u64, super::ConnectorEvent),
     /// Connection `[Cn]` was closed because of what the router at its other end is or did.

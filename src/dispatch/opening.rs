@@ -27,6 +27,7 @@ impl Dispatch {
             });
         }
         self.open_neighbor(id);
+        self.open_edge_connection(id, now);
         self.container_opened(id);
     }
 }

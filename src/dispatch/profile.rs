@@ -24,6 +24,8 @@ pub(crate) struct Profile {
     pub login: Option<Login>,
     /// The configured `openProperties` and `failoverUrls`.
     pub open_properties: OpenProperties,
+    /// The configured `messageLoggingComponents`.
+    pub logged_components: Arc<[String]>,
 }
 
 impl Dispatch {
@@ -31,6 +33,10 @@ impl Dispatch {
     pub(crate) fn set_profile(&mut self, id: ConnectionId, profile: Arc<Profile>) {
         if let Some(peer) = find(&mut self.peers, id) {
             peer.engine.set_open_properties(profile.properties_for(peer.number));
+            if !profile.logged_components.is_empty() {
+                // The tap does not move between shards.
+                (peer.message_tap, peer.is_home) = (Some(Box::default()), true);
+            }
             peer.facts.profile = profile;
         }
         self.guard(id);

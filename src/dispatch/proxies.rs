@@ -160,7 +160,7 @@ impl Proxies {
     }
 
     /// What routing calls the proxy of a connection.
-    fn of(&self, home: ShardId, connection: ConnectionId) -> Option<ConnectionId> {
+    pub fn of(&self, home: ShardId, connection: ConnectionId) -> Option<ConnectionId> {
         let id = (*self.known.get(usize::from(home.0))?.get(Proxies::place(connection))?)?;
         let proxy = self.all.get(id).filter(|proxy| proxy.connection == Some(connection))?;
         (proxy.home == home).then(|| Proxies::outside(id))

@@ -119,6 +119,7 @@ impl Dispatch {
     /// A link that outlives its connection has neither its number nor its name. None: it is another shard's to show.
     fn link_row(&self, mut routing: routing::LinkRow) -> Option<LinkRow> {
         self.complete_router_link_row(&mut routing);
+        self.complete_edge_link_row(&mut routing);
         let port = routing.port;
         let number = self.link_number(routing.id);
         self.describe_routed_link(&mut routing);

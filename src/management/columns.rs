@@ -231,7 +231,7 @@ pub const CONNECTION: &[Column<ConnectionRow>] = &[
     column("tenant", Text, |row, out| out.or_null(row.facts.access.as_ref().and_then(|access| access.tenant()), Out::text), "The vhost that its addresses belong to"),
     column("ssl", Boolean, |row, out| out.boolean(row.facts.is_encrypted()), "It is over TLS"),
     column("opened", Boolean, |_, out| out.boolean(true), "It is open"),
-    column("active", Boolean, |_, out| out.boolean(true), "Of an edge router's: it is the one that is used"),
+    column("active", Boolean, |row, out| out.boolean(!row.facts.is_standby), "Of an edge router's: it is the one that is used"),
     changed("adminStatus", Choice(&["enabled", "deleted"]), |row, out| out.text(admin_status(row)), "What is wanted of it: deleted closes it"),
     column("operStatus", Choice(&["up", "closing"]), |row, out| out.text(if row.facts.is_closing { "closing" } else { "up" }), "What it is doing"),
     figure("uptimeSeconds", |row, out| out.uint(row.uptime.as_secs() as u32), "Seconds since it was opened"),

@@ -15,6 +15,7 @@ pub(crate) enum Message {
         bytes: u32,
     },
     Forwarding(super::Forwarding),
+    EdgeRouting(crate::ids::ConnectionId, super::EdgeRouting),
     /// From an address's owner: a sender's disposition for a delivery whose consumer has not sent one yet.
     DisposeSent {
         port: Port,

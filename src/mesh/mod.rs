@@ -6,6 +6,7 @@
 //! Driven by: each shard, through its own [`Post`].
 
 pub mod doorbell;
+mod edge_routing;
 mod forwarding;
 pub mod lane;
 pub(crate) mod link_pair;
@@ -23,3 +24,4 @@ pub use parcel::{Note, Parcel};
 mod atomic {
     pub use std::sync::atomic::{fence, AtomicU8, Ordering};
 }
+pub(crate) use edge_routing::EdgeRouting;

@@ -47,6 +47,7 @@ pub struct Address {
     pub latency: Latency,
     pub(super) remote: Option<Box<Remote>>,
     pub(super) advertised: Advertised,
+    pub(super) edge_links: Option<Box<super::network::EdgeLinks>>,
     pub(super) transit: TransitCounters,
 }
 
@@ -84,6 +85,7 @@ impl Address {
             egress_rate: Rate::default(),
             latency: Latency::default(),
             remote: None,
+            edge_links: None,
             advertised: Advertised::default(),
             transit: TransitCounters::default(),
         }

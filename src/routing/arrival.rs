@@ -137,7 +137,10 @@ impl Router {
         if envelope.path.is_none() && is_subscriber_address(name) || to.is_some_and(|to| is_control_address(to, name)) {
             return Err(settle::rejected("amqp:unauthorized-access", "only routers use this address"));
         }
-        if let Some(id) = self.table.find(name) {
+        if self.mode() == crate::link::Mode::Edge && envelope.path.is_none() {
+            self.prepare_uplink(name);
+        }
+        if let Some(id) = self.table.find(self.localize(name)) {
             self.prepare_hops(id, envelope.path);
             return Ok(id);
         }
@@ -251,8 +254,10 @@ impl Router {
     /// A delivery goes to the end of its address's FIFO.
     #[inline]
     fn wait(&mut self, slot: Slot, id: AddressId) {
-        if self.addresses.get(id).is_some_and(|address| address.has_hops() && !address.can_deliver(self.path_of(slot)))
-        {
+        if self.addresses.get(id).is_some_and(|address| {
+            address.has_hops() && !address.can_deliver(self.path_of(slot))
+                || address.edge_links.is_some() && address.leads_only_to(self.source_of(slot))
+        }) {
             return self.turn_away(slot, State::RELEASED);
         }
         let below = self.packed_below(PACKED_BYTES_MAX);

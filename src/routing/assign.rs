@@ -31,6 +31,9 @@ impl Consumer {
     pub(super) fn took(&mut self, address: &mut Address, count: u32, more: bool, now: Time) {
         self.assigned = self.assigned.wrapping_add(count);
         self.told_room = self.told_room.saturating_sub(count);
+        if self.is_hop && self.edge.as_ref().is_some_and(|edge| !edge.has_window()) {
+            self.limit = self.limit.wrapping_add(count);
+        }
         address.candidates.assigned(self.candidate, count);
         let room = self.room() > 0;
         if !room {
@@ -83,10 +86,12 @@ impl Router {
         }
         // The best candidate whose session takes deliveries. Others are set aside on the way, until it does.
         let by_path = !multicast && address.has_hops();
+        let may_echo = !multicast && address.edge_links.is_some();
         loop {
             let address = self.addresses.get(id)?;
             let (slot, link_id) =
                 if by_path { self.next_assignment(id)? } else { (address.waiting.head, address.candidates.best()?) };
+            let (slot, link_id) = if may_echo { self.avoid_echo(id, slot, link_id)? } else { (slot, link_id) };
             let link = self.links.get_mut(link_id)?;
             let session = &mut self.connections.sessions[link.session_slot as usize];
             if !session.blocked {
@@ -136,10 +141,10 @@ impl Router {
         if !complete {
             self.deliveries[slot].set(SENDING);
         }
-        if consumer.is_hop {
+        if consumer.is_transit() {
             address.hop_took(link_id, 1);
             self.network.transit.sent += 1;
-        } else if !complete {
+        } else if !complete && !consumer.is_hop {
             consumer.busy = Some(slot);
             consumer.blocked = true;
             address.credit.consumer_blocked(consumer.slot);

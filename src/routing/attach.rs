@@ -48,6 +48,7 @@ impl Router {
             end: End::Sender(Sender::anonymous(capacity)),
         });
         self.enlist(id, &attach, capacity);
+        self.edge_link_attached(id, attach.name);
         let subscription = address.filter(|_| subscribes);
         let events_from = subscription.map(|address| self.attach_own_sender(own_handle(id), Some(address)));
         Ok(Attached {
@@ -170,6 +171,7 @@ impl Router {
                 Err(Fault::link("amqp:unauthorized-access", "only the router sends to this address"))
             }
             (_, Some(name)) => {
+                let name = self.localize(name);
                 let id = find_or_make(&mut self.addresses, &mut self.table, &self.settings, &mut self.edges, name)?;
                 Ok((Some(id), None))
             }
@@ -186,6 +188,7 @@ impl Router {
 
     fn dynamic_address(&mut self, direction: Direction) -> Result<(AddressId, String), Fault> {
         let text = match direction {
+            Direction::Outgoing if self.mode() == Mode::Edge => self.temporary_names.on_edge(&self.settings.router_id),
             Direction::Outgoing => self.temporary_names.local(&self.settings.router_id),
             Direction::Incoming => self.temporary_names.mobile(),
         };

@@ -42,7 +42,7 @@ impl Router {
         self.watch.stir();
         let Some(link) = self.links.get_mut(link_id) else { return };
         let (port, Some(address_id)) = (link.port, link.address) else { return };
-        let Some(consumer) = link.consumer_mut() else { return };
+        let Some(consumer) = link.consumer_mut().filter(|consumer| !consumer.is_hop) else { return };
         if std::mem::take(&mut consumer.answered) && self.may_have_drained {
             // An answer to its last drain that isn't out is none to this flow.
             self.outputs.retain(|output| !matches!(output, Output::Drained { port: to } if *to == port));

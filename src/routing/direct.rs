@@ -103,6 +103,7 @@ impl Router {
         // Of what goes to the router itself each is answered, so each has a record.
         if goes_settled != settled && !out.is_hop()
             || out.is_own()
+            || out.consumer()?.would_echo(link.port.connection)
             || self.connections.sessions[out.session_slot as usize].blocked
         {
             return None;
@@ -125,7 +126,7 @@ impl Router {
         address.counters.egress += u64::from(count);
         self.totals.egress += u64::from(count);
         address.credit.consumer_assigned_run(consumer.slot, count, goes_settled);
-        if consumer.is_hop {
+        if consumer.is_transit() {
             address.hop_took(out_link, count);
             self.network.transit.sent += u64::from(count);
         }
@@ -177,7 +178,7 @@ impl Router {
         let (count, bytes) = self.match_run(items);
         let items = &items[..count];
         let record = &self.deliveries[items.first()?.delivery.index];
-        let is_awaited = record.is(OPEN);
+        let (is_awaited, out_link) = (record.is(OPEN), record.out_link);
         let (in_link, address_id, session) = (record.in_link, record.address, record.in_wire.session);
         let (link, out) = self.links.get2_mut(in_link, record.out_link)?;
         let address = self.addresses.get_mut(address_id)?;
@@ -207,6 +208,7 @@ impl Router {
         }
         if is_hop {
             self.replenish_hops(address_id);
+            self.replenish_edge(out_link);
         }
         Some(Told { port, session, count: items.len() })
     }

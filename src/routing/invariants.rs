@@ -119,7 +119,7 @@ impl Router {
         let has_use = address.treatment != Treatment::Multicast || !queue.is_empty();
         let can = has_use && consumer.room() > 0 && consumer.busy.is_none() && !consumer.parked;
         hold!(can == consumer.ready, "{id:?}: a candidate, or not");
-        if consumer.is_hop {
+        if consumer.is_hop || consumer.edge.is_some() {
             return Ok(());
         }
         let session = &self.connections.sessions[link.session_slot as usize];
@@ -148,7 +148,9 @@ impl Router {
             let record = &self.deliveries[*slot];
             hold!(record.address == id && record.stage == Stage::Waiting, "delivery {slot} doesn't wait here");
             hold!(address.can_deliver(self.path_of(*slot)), "delivery {slot} has nowhere to go");
-            hold!(address.choose(&self.links, self.path_of(*slot), 1).is_none(), "delivery {slot} could go, and waits");
+            hold!(!address.leads_only_to(self.source_of(*slot)), "delivery {slot} could only return");
+            let choice = address.choose(&self.links, self.path_of(*slot), 1);
+            hold!(choice.is_none_or(|(link, _)| self.is_echo(*slot, link)), "delivery {slot} could go, and waits");
         }
         hold!(waiting.is_empty() || !address.consumers.is_empty(), "{}: waiting for nobody", address.rest);
         let draining = address.consumers.iter().filter_map(|id| self.links.get(*id)?.consumer()).filter(|c| c.drain);

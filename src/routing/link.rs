@@ -99,6 +99,7 @@ pub struct Consumer {
     pub ready: bool,
     /// It stands for a neighbor. It is never `busy`, and it is `parked` by itself and not by a session.
     pub is_hop: bool,
+    pub(super) edge: Option<Box<super::network::EdgeConsumer>>,
 }
 
 impl Sender {
@@ -153,7 +154,14 @@ impl Consumer {
             blocked: false,
             ready: false,
             is_hop: false,
+            edge: None,
         }
+    }
+
+    /// Whether it is a hop that counts as transit. A hop to an edge router counts as a local consumer.
+    #[inline]
+    pub fn is_transit(&self) -> bool {
+        self.is_hop && self.edge.is_none()
     }
 
     /// Credit that isn't assigned. A peer may lower its limit below what was assigned: then there is none.

@@ -76,6 +76,7 @@ impl Router {
     }
 
     fn leave_address(&mut self, link_id: LinkId, direction: Direction) {
+        self.edge_link_ending(link_id);
         let Some(link) = self.links.get(link_id) else { return };
         let position = link.address_position;
         let Some(address) = link.address.and_then(|id| self.addresses.get_mut(id)) else { return };

@@ -34,7 +34,7 @@ impl Router {
     pub(super) fn fan_out(&mut self, message: Slot) {
         let id = self.deliveries[message].address;
         let mut is_packed = false;
-        let path = self.path_of(message);
+        let (path, source) = (self.path_of(message), self.source_of(message));
         let consumers = self.addresses.get(id).map_or(0, |address| address.consumers.len());
         self.steps += STEPS_A_COPY * consumers as u64;
         let record = &mut self.deliveries[message];
@@ -48,7 +48,7 @@ impl Router {
             let Some(link) = self.links.get_mut(link_id) else { continue };
             let Some(consumer) = link.consumer() else { continue };
             let Some(address) = self.addresses.get_mut(id) else { break };
-            if consumer.is_hop && !address.hop_accepts(link_id, path) {
+            if consumer.is_transit() && !address.hop_accepts(link_id, path) || consumer.would_echo(source) {
                 address.credit.consumer_missed(consumer.slot);
                 continue;
             }
@@ -338,8 +338,9 @@ impl Router {
     /// Call it when a subscriber has stalled.
     pub(super) fn settle_past(&mut self, link_id: LinkId) {
         let consumer = self.links.get(link_id).and_then(|link| link.consumer());
-        let mut copy =
-            consumer.filter(|_| self.network.transit.received > 0).map_or(NONE, |consumer| consumer.queue.head);
+        let mut copy = consumer
+            .filter(|_| self.mode() != crate::link::Mode::Standalone)
+            .map_or(NONE, |consumer| consumer.queue.head);
         while copy != NONE {
             self.settle_past_stalled(self.deliveries[copy].parent());
             copy = self.deliveries.next(By::Consumer, copy);

@@ -96,6 +96,7 @@ impl Router {
         copies.clone().for_each(|copy| self.deliveries.unlink(By::Consumer, &mut consumer.unsettled, copy));
         address.candidates.settled(consumer.candidate, count as u32);
         address.credit.consumer_settled_run(consumer.slot, count as u32);
+        consumer.replenish_edge(address, link.counters.deliveries, self.now);
         self.refresh(link_id);
         for copy in copies {
             self.deliveries[copy].set(COUNTED | OUT_SETTLED);

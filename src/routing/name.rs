@@ -209,6 +209,11 @@ impl TemporaryNames {
         self.own(&format!("amqp:/_topo/{AREA}/{router_id}/"), "temp.")
     }
 
+    /// As `local`, on an edge router.
+    pub fn on_edge(&mut self, router_id: &str) -> String {
+        self.own(&format!("amqp:/_edge/{router_id}/"), "temp.")
+    }
+
     /// For a sender that asks for a dynamic target: an address that a consumer anywhere can take.
     pub fn mobile(&mut self) -> String {
         self.own("amqp:/", "_$temp.")

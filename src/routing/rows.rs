@@ -176,6 +176,8 @@ impl Router {
             let mut row = AddressRow { in_process, ..AddressRow::new(id, &self.address_view(id)?, latency) };
             self.addresses.get(id)?.transit.subtract_from(&mut row.counters);
             row.credit.remote_in_links = self.remote_senders(&row.key);
+            // As in qdrouterd, an edge shows the consumers behind its uplink as one subscriber.
+            row.consumers += u32::from(self.has_upstream_consumers(&row.key));
             Some(row)
         };
         (ids.into_iter().filter_map(row).collect(), next)
@@ -186,7 +188,9 @@ impl Router {
         self.begin(now);
         let (page, next) = self.links.page(from, slots);
         let shown = page.filter(|(_, link)| !link.is_own());
-        let rows = shown.filter_map(|(id, _)| Some(LinkRow::new(id, &self.link_view(id)?)));
+        let rows = shown.filter_map(|(id, link)| {
+            Some(LinkRow { port: link.attached_port(), ..LinkRow::new(id, &self.link_view(id)?) })
+        });
         (rows.collect(), next)
     }
 }

@@ -134,6 +134,7 @@ impl Router {
                 if !sent_settled {
                     address.credit.consumer_settled(consumer.slot);
                 }
+                consumer.replenish_edge(address, link.counters.deliveries, self.now);
             }
         }
         let (mut told, mut ended) = (None, false);
@@ -302,6 +303,7 @@ impl Router {
                     address.credit.consumer_settled(consumer.slot);
                 }
             }
+            self.replenish_edge(link_id);
             self.refresh(link_id);
         }
         self.conclude(slot);

@@ -84,7 +84,11 @@ impl Router {
         };
         let End::Sender(sender) = &mut link.end else { return 0 };
         let (settled, path) = (inlet.settled || sender.envelope().is_presettled, sender.envelope().path);
-        if sender.ended || address.treatment == Treatment::Multicast || !address.can_deliver(path) {
+        if sender.ended
+            || address.treatment == Treatment::Multicast
+            || !address.can_deliver(path)
+            || address.leads_only_to(link.port.connection)
+        {
             return 0;
         }
         let count = usual(items);
@@ -194,7 +198,11 @@ impl Router {
         let (End::Sender(sender), End::Consumer(consumer)) = (&mut link.end, &mut out.end) else { return None };
         let goes_settled = out.sender_settle_mode.settles(settled);
         let is_blocked = self.connections.sessions[out.session_slot as usize].blocked;
-        if goes_settled != settled && !consumer.is_hop || is_blocked || sender.ended {
+        if goes_settled != settled && !consumer.is_hop
+            || is_blocked
+            || sender.ended
+            || consumer.would_echo(link.port.connection)
+        {
             return None;
         }
         let port = out.port;
@@ -244,7 +252,7 @@ impl Router {
         address.counters.egress += u64::from(count);
         self.totals.egress += u64::from(count);
         address.credit.consumer_assigned_run(consumer.slot, count, goes_settled);
-        if consumer.is_hop {
+        if consumer.is_transit() {
             address.hop_took(out_link, count);
             self.network.transit.sent += u64::from(count);
         }

@@ -291,8 +291,7 @@ const LISTENER: &[Attribute] = &[
     attribute("http", Boolean, "no", "Serve HTTP on this port"),
     unset("httpRootDir", Path, "Directory of static files; implies http").or(&["httpRoot"]),
     attribute("messageLoggingComponents", Items, "none", "Message fields to log: none, all, or a list of names")
-        .or(&["logMessage"])
-        .without("a log of messages", "messages aren't logged"),
+        .or(&["logMessage"]),
     unset("policyVhost", Text, "Vhost whose policy applies, regardless of the host name in the open frame"),
     unset("openProperties", Properties, "Extra properties for the router's open frame"),
 ];

@@ -93,11 +93,16 @@ impl Management {
         let connectors = &self.services.connectors;
         let (sender, events) = unbounded_channel();
         connectors.tasks.borrow_mut().insert(number, sender);
+        let shard = match section.text("role").as_deref() {
+            // One shard chooses among an edge router's uplinks.
+            Some("edge") => 0,
+            _ => connectors.next_shard.replace(connectors.next_shard.get() + 1) % self.shards.len(),
+        };
         let connector = Connector {
             management: self.clone(),
             number,
             section: section.clone(),
-            shard: connectors.next_shard.replace(connectors.next_shard.get() + 1) % self.shards.len(),
+            shard,
             targets: Targets::new(target),
             backoff: BACKOFF_MIN,
             skips_sasl: false,

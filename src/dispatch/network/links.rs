@@ -30,6 +30,9 @@ impl Kind {
     }
 }
 
+/// A link's token until routing has given it one.
+pub(super) const PROVISIONAL: LinkId = LinkId { index: 0, generation: u32::MAX };
+
 impl Neighbor {
     /// Whether dispatch sends on this link itself.
     fn sends_on(&self, handle: LinkHandle) -> bool {
@@ -71,13 +74,14 @@ impl Dispatch {
         direction: Direction,
         name: &str,
     ) -> Option<LinkHandle> {
-        let capabilities = Symbols::one(kind.capability());
+        let capabilities =
+            if self.neighbor(id)?.is_edge { Symbols::default() } else { Symbols::one(kind.capability()) };
         let fields = AttachFields::new(
             &Source { capabilities, ..Source::default() },
             &Target { capabilities, ..Target::default() },
         );
-        let provisional = LinkId { index: 0, generation: u32::MAX };
-        let handle = self.engine(id)?.open_link(session, provisional, name, direction, &fields).ok()?;
+
+        let handle = self.engine(id)?.open_link(session, PROVISIONAL, name, direction, &fields).ok()?;
         let token = self.register_link(Port { connection: id, link: handle }, session, kind, direction, name)?;
         self.engine(id)?.set_link_token(handle, token);
         Some(handle)
@@ -100,6 +104,7 @@ impl Dispatch {
         let is_allowed = peer
             .neighbor
             .as_mut()
+            .filter(|neighbor| !neighbor.is_edge)
             .is_some_and(|neighbor| kind == Kind::Data || neighbor.control.link(direction).is_none());
         let port = Port { connection: id, link };
         let token =
@@ -122,7 +127,7 @@ impl Dispatch {
         true
     }
 
-    fn register_link(
+    pub(super) fn register_link(
         &mut self,
         port: Port,
         session: SessionNumber,
@@ -153,9 +158,11 @@ impl Dispatch {
                 *neighbor.control.link(direction) = Some(link);
             }
             (Kind::Data, Direction::Incoming) => {
-                neighbor.incoming.extend((neighbor.incoming.len() < PRIORITIES).then_some(link))
+                neighbor.incoming.extend((neighbor.incoming.len() < neighbor.shared_links()).then_some(link))
             }
-            (Kind::Data, Direction::Outgoing) if neighbor.outgoing.len() < PRIORITIES => neighbor.outgoing.push(link),
+            (Kind::Data, Direction::Outgoing) if neighbor.outgoing.len() < neighbor.shared_links() => {
+                neighbor.outgoing.push(link)
+            }
             (Kind::Data, Direction::Outgoing) => neighbor.streams.add_link(link),
         }
         let connection = self.number(port.connection);
@@ -229,6 +236,7 @@ impl Dispatch {
         if self.neighbor(id).is_none() {
             return;
         }
+        self.edge_credit(id, link, drain);
         self.flush_neighbor(id);
         if let Some((_, engine)) = self.neighbor_engine(id).filter(|(neighbor, _)| drain && neighbor.sends_on(link)) {
             engine.drained(link);
@@ -257,6 +265,8 @@ impl Dispatch {
         }
         if neighbor.is_up {
             self.broadcast(|| Forwarding::NeighborDown { connection: id });
+        }
+        if neighbor.is_up && !neighbor.is_edge {
             self.notify(Notification::Network(NetworkEvent::NeighborDown(NeighborConnection {
                 shard: self.shard,
                 id,
@@ -308,6 +318,10 @@ impl Dispatch {
     /// Returns a router link's `linkType` and priority.
     pub(in crate::dispatch) fn describe_router_link(&self, row: &LinkRow) -> Option<(&'static str, u8)> {
         let (neighbor, _) = self.router_link_owner(row)?;
+        if neighbor.is_edge {
+            let is_downlink = row.address.as_ref().is_some_and(|key| key.starts_with('H'));
+            return is_downlink.then_some(("edge-downlink", DEFAULT_PRIORITY));
+        }
         if neighbor.control.has_link(row.port.link) {
             return Some(("router-control", PRIORITIES as u8 - 1));
         }

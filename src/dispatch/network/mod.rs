@@ -9,11 +9,13 @@
 //! - Losing a link that deliveries were sent on closes the connection, which gives each of them an outcome.
 
 mod control;
+mod edge;
 mod links;
 mod next_hop;
 mod streams;
 mod transmit;
 
+pub(super) use edge::EdgeConnection;
 pub(super) use next_hop::{NextHop, SHARED_BYTES_MAX};
 
 use super::{find, Dispatch, Notification};
@@ -36,17 +38,34 @@ pub(super) struct RouterLink {
     session: SessionNumber,
 }
 
-/// The state of a connection with the role `inter-router`.
+/// The state of a connection to another router.
 #[derive(Default)]
 pub(super) struct Neighbor {
     /// The routing protocol and the other shards know the connection.
     is_up: bool,
+    /// One end is an edge router. There is one shared data link, and no control link.
+    pub is_edge: bool,
     control: control::Control,
     /// The shared data links, by priority.
     incoming: Vec<RouterLink>,
     outgoing: Vec<RouterLink>,
     queues: [transmit::Queue; PRIORITIES],
     streams: streams::Streams,
+}
+
+impl Neighbor {
+    fn for_edge_connection() -> Box<Neighbor> {
+        Box::new(Neighbor { is_up: true, is_edge: true, ..Neighbor::default() })
+    }
+
+    /// The number of shared data links in each direction.
+    fn shared_links(&self) -> usize {
+        if self.is_edge {
+            1
+        } else {
+            PRIORITIES
+        }
+    }
 }
 
 impl Dispatch {
@@ -86,15 +105,21 @@ impl Dispatch {
     /// When local address changes are due. They keep coalescing while the control thread is behind.
     #[inline]
     pub(super) fn next_address_report(&self) -> Option<Time> {
-        (self.router.mode() == Mode::Interior && !self.has_notifications())
+        (self.router.mode() != Mode::Standalone && !self.has_notifications())
             .then(|| self.router.next_address_report())?
     }
 
     #[cold]
     pub(super) fn report_addresses(&mut self, now: Time) {
         let deltas = self.router.take_address_deltas(now);
-        if !deltas.is_empty() {
-            self.notify(Notification::Network(NetworkEvent::LocalAddresses(deltas)));
+        self.send_tracking(now);
+        match (self.router.mode(), self.router.uplink()) {
+            _ if deltas.is_empty() => {}
+            (Mode::Interior, _) => self.notify(Notification::Network(NetworkEvent::LocalAddresses(deltas))),
+            (_, Some(uplink)) => {
+                self.post_edge(uplink.shard, uplink.id, crate::mesh::EdgeRouting::LocalAddresses(deltas), now)
+            }
+            (_, None) => {}
         }
     }
 

@@ -1,7 +1,7 @@
 //! Large and incomplete messages to a neighbor. Each takes a link and a session from a pool while it is sent.
 
 use super::links::Kind;
-use super::{Neighbor, RouterLink, PRIORITIES};
+use super::{Neighbor, RouterLink};
 use crate::dispatch::service::NO_WIRE;
 use crate::dispatch::{find, writing, Dispatch};
 use crate::engine::Sent;
@@ -84,8 +84,9 @@ impl Dispatch {
     /// Attaches one more link, on the `shared` session if the peer allows no further one.
     fn open_stream_link(&mut self, id: ConnectionId, shared: SessionNumber) -> Option<()> {
         let side = if find(&mut self.peers, id)?.facts.profile.is_connector { "connector" } else { "listener" };
+        let shared_links = self.neighbor(id)?.shared_links();
         let (Neighbor { streams, outgoing, .. }, engine) = self.neighbor_engine(id)?;
-        if streams.links.len() >= LINKS_MAX || outgoing.len() < PRIORITIES {
+        if streams.links.len() >= LINKS_MAX || outgoing.len() < shared_links {
             return None;
         }
         streams.opened += 1;

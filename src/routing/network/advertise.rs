@@ -37,6 +37,10 @@ pub(super) struct Advertiser {
 }
 
 impl Advertiser {
+    pub fn anonymous_len(&self) -> usize {
+        self.anonymous.len()
+    }
+
     fn report(&mut self, address: &mut Address, current: Advertised) {
         let previous = std::mem::replace(&mut address.advertised, current);
         let hint = match address.treatment {
@@ -57,7 +61,9 @@ impl Advertiser {
 
 impl Address {
     pub(super) fn local_senders(&self) -> u32 {
-        self.senders.len() as u32 + u32::from(self.remote.as_ref().is_some_and(|remote| remote.anonymous_at.is_some()))
+        self.senders.len() as u32
+            + self.further_edge_senders()
+            + u32::from(self.remote.as_ref().is_some_and(|remote| remote.anonymous_at.is_some()))
     }
 
     /// At least 1 with a consumer, because 0 would withdraw the advertisement.
@@ -82,7 +88,7 @@ impl Router {
     pub(in crate::routing) fn advertise(&mut self, id: AddressId) {
         let Some(address) = self.addresses.get_mut(id) else { return };
         let is_shared =
-            self.network.mode == Mode::Interior && matches!(address.class, Class::Mobile | Class::EdgeRouter);
+            self.network.mode != Mode::Standalone && matches!(address.class, Class::Mobile | Class::EdgeRouter);
         if is_shared && !std::mem::replace(&mut address.advertised.is_due, true) {
             push_swept(&mut self.network.advertiser.due, id, |id| self.addresses.contains(*id));
         }
@@ -117,10 +123,21 @@ impl Router {
             let mut current =
                 Advertised { has_destination: !is_served && address.local_consumers() > 0, ..Advertised::default() };
             if !is_served && address.class == Class::Mobile {
-                current.capacity = Capacity { window: address.local_window(), senders: address.local_senders() };
+                // An edge attaches no link for anonymous senders: the interior might route that link to a broker.
+                let senders = if self.network.mode == Mode::Edge {
+                    address.senders.len() as u32
+                } else {
+                    address.local_senders()
+                };
+                current.capacity = Capacity { window: address.local_window(), senders };
             }
             self.network.advertiser.report(address, current);
-            self.resize_windows(id);
+            if self.network.mode == Mode::Edge {
+                self.review_uplink(id);
+            } else {
+                self.resize_windows(id);
+                self.update_tracking(id);
+            }
         }
         self.network.advertiser.next_report = now + REPORT_INTERVAL;
         std::mem::take(&mut self.network.advertiser.deltas)

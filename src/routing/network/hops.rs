@@ -117,6 +117,10 @@ impl Router {
     /// Makes an address's hops match its destinations and the routes.
     #[cold]
     pub(super) fn reconcile_hops(&mut self, id: AddressId) {
+        let is_edge = self.network.mode == crate::link::Mode::Edge;
+        if is_edge {
+            self.choose_uplink(id);
+        }
         let Some(address) = self.addresses.get_mut(id) else { return };
         let Some(remote) = &mut address.remote else { return self.resize_windows(id) };
         self.network.hops -= remote.hops.len();
@@ -129,7 +133,8 @@ impl Router {
         let has_waiting = address.credit.waiting() > 0 || !address.waiting.is_empty();
         remote.carries[Traffic::Ingress as usize] |= has_waiting || !address.senders.is_empty();
         remote.carries[Traffic::Transit as usize] |= has_waiting;
-        let (routers, carries) = (remote.routers, remote.carries);
+        let (routers, mut carries) = (remote.routers, remote.carries);
+        carries[Traffic::Transit as usize] &= !is_edge;
         if carries == [false; 2] {
             return;
         }
@@ -233,7 +238,7 @@ impl Router {
 
     /// Returns the ids of the other routers that have consumers of an address.
     pub(crate) fn remote_router_ids(&self, id: AddressId) -> Vec<String> {
-        let address = self.addresses.get(id).into_iter();
+        let address = self.addresses.get(id).filter(|_| self.uplink().is_none()).into_iter();
         let routes = address
             .flat_map(|address| address.remote_routers().iter())
             .filter_map(|router| self.network.routes.route(router));

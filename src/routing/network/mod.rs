@@ -9,12 +9,17 @@
 //! - Every waiting delivery has a local consumer or a hop that accepts its path.
 
 mod advertise;
+mod echo;
+mod edge_routers;
 mod hops;
 mod select;
 mod subscriptions;
+mod uplink;
 mod window;
 
 pub(super) use advertise::Advertised;
+pub(crate) use edge_routers::Tracking;
+pub(super) use edge_routers::{EdgeConsumer, EdgeLinks};
 pub(super) use hops::Remote;
 pub(super) use subscriptions::is_subscriber_address;
 pub(crate) use subscriptions::Subscription;
@@ -109,6 +114,7 @@ pub(super) struct Network {
     /// By slot. Valid for deliveries that arrived on an inter-router link.
     paths: Vec<Option<Path>>,
     advertiser: advertise::Advertiser,
+    edge_routers: edge_routers::EdgeRouters,
     /// The links on which this router sends threshold events to subscribers on other routers.
     publishers: BTreeMap<AddressId, LinkId>,
     pub transit: TransitCounters,
@@ -233,6 +239,7 @@ impl Router {
                 self.resize_windows(self.table.find(name)?);
             }
         }
+        self.review_edge_links(self.table.find(name)?);
         self.update_subscription(name)
     }
 
@@ -284,6 +291,7 @@ impl Router {
         if self.network.mode != Mode::Standalone {
             self.reconcile_hops(id);
             self.advertise(id);
+            self.review_edge_links(id);
         }
     }
 

@@ -21,7 +21,7 @@ const INITIAL_SHARE: u32 = 20;
 const RATE_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 pub(super) struct Window {
-    share: u32,
+    pub share: u32,
     /// The deliveries that are on the wire, and not at a consumer, at the current rate.
     in_flight: u32,
     round_trip_min: Option<Duration>,
@@ -44,7 +44,7 @@ impl Window {
 
     /// Updates the estimate from the hop's running totals.
     #[inline]
-    fn observe(&mut self, sent: u64, settled: u64, in_flight_max: u32, now: Time) {
+    pub fn observe(&mut self, sent: u64, settled: u64, in_flight_max: u32, now: Time) {
         if let Some((start, _)) = self.probe.take_if(|(_, target)| settled >= *target) {
             self.round_trip_min = Some(self.round_trip_min.unwrap_or(Duration::MAX).min(now.since(start)));
         }
@@ -76,6 +76,8 @@ impl Router {
         let advertised = self.network.capacities.get(key.as_str());
         let senders = u64::from(address.local_senders().max(1));
         let shares = address.attributes.flow_control.unwrap_or(self.settings.flow_control) == FlowControl::Share;
+        // An edge router learns its window only for an address that has attached senders.
+        let shares = shares && (self.network.mode != crate::link::Mode::Edge || !address.senders.is_empty());
         let mut remote_capacity = 0;
         for hop in address.remote.iter_mut().flat_map(|remote| &mut remote.hops) {
             let link_capacity = hop.connection.map_or(0, |neighbor| neighbor.link_capacity);
@@ -101,7 +103,9 @@ impl Router {
         // The hops' windows are already divided, so remote senders compete only for the local part of the capacity.
         let local_capacity = address.credit.local_out_capacity().min(u32::MAX.into());
         let competing = (remote_senders * local_capacity).checked_div(local_capacity + remote_capacity);
-        address.credit.remote_in_links_changed(competing.unwrap_or(remote_senders) as u32);
+        address.credit.remote_in_links_changed(
+            (competing.unwrap_or(remote_senders) as u32).saturating_add(address.further_edge_senders()),
+        );
         self.replenish_hops(id);
         self.push_work(id);
     }
