@@ -18,6 +18,7 @@ pub mod checkers;
 pub mod client;
 pub mod message;
 pub mod model;
+pub mod network;
 pub mod pipe;
 pub mod plan;
 pub mod random;

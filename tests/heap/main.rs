@@ -9,6 +9,8 @@ mod counting;
 mod client_allocation;
 #[path = "../engine_memory.rs"]
 mod engine_memory;
+#[cfg(feature = "sim")]
+mod forwarding;
 #[path = "../outcomes_memory.rs"]
 mod outcomes_memory;
 #[path = "../wire_allocation.rs"]

@@ -7,6 +7,8 @@ mod bad_neighbors;
 mod connectors;
 #[cfg(feature = "sim")]
 mod convergence;
+#[cfg(feature = "sim")]
+mod forwarding;
 mod harness;
 mod interior;
 mod recorded;

@@ -1,0 +1,214 @@
+//! One router: its shards and its control thread. Each of them randomly falls behind the others.
+
+use super::socket::Socket;
+use crate::arena::Arena;
+use crate::dispatch::{Dispatch, Notification, Profile};
+use crate::engine;
+use crate::ids::{ConnectionId, ShardId};
+use crate::link::Mode;
+use crate::mesh::Parcel;
+use crate::network::{NetworkUpdate, RouteTable};
+use crate::routing::RouterSettings;
+use crate::sim::random::Random;
+use crate::time::Time;
+use crate::topology::{Settings, Topology};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+struct Shard {
+    dispatch: Dispatch,
+    sockets: Arena<ConnectionId, Socket>,
+    parcels: VecDeque<(ShardId, Parcel)>,
+    updates: VecDeque<NetworkUpdate>,
+    has_work: bool,
+}
+
+impl Shard {
+    fn deadline(&self) -> Option<Time> {
+        if self.has_work || !self.parcels.is_empty() || !self.updates.is_empty() || self.dispatch.has_more() {
+            return Some(Time::ZERO);
+        }
+        self.sockets.iter().filter_map(|(_, socket)| socket.deadline()).chain(self.dispatch.next_timeout()).min()
+    }
+
+    fn read(&mut self, id: ConnectionId, socket: &Socket, random: &mut Random, now: Time) {
+        if socket.is_reset() {
+            self.sockets.remove(id);
+            return self.dispatch.closed(id, now);
+        }
+        while let Some(mut bytes) = self.dispatch.wants_input(id).then(|| socket.read(now)).flatten() {
+            if bytes.len() > 1 && random.percent(10) {
+                self.dispatch.received(id, bytes.split_to(random.between(1, bytes.len() as u64 - 1) as usize), now);
+            }
+            self.dispatch.received(id, bytes, now);
+        }
+    }
+
+    fn write(&mut self, now: Time) {
+        self.has_work = false;
+        for (id, socket) in self.sockets.iter() {
+            assert!(!self.dispatch.is_finished(id), "the router closed a healthy connection");
+            self.has_work |= !socket.is_writable();
+            if let Some(transmit) = socket.is_writable().then(|| self.dispatch.poll_transmit(id)).flatten() {
+                socket.write(&transmit.to_vec(), now);
+                self.dispatch.transmitted(transmit);
+                self.has_work = true;
+            }
+        }
+    }
+}
+
+pub(super) struct Node {
+    settings: RouterSettings,
+    shards: Vec<Shard>,
+    topology: Topology,
+    random: Random,
+    pub observer: fn(bool),
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        self.shards.iter().flat_map(|shard| shard.sockets.iter()).for_each(|(_, socket)| socket.reset());
+    }
+}
+
+impl Node {
+    pub fn new(settings: RouterSettings, shards: u16, random: Random, now: Time) -> Node {
+        let shard = |number| {
+            let mut dispatch = Dispatch::new(settings.clone(), ShardId(number), shards, false, now);
+            dispatch.set_mode(Mode::Interior);
+            dispatch.set_moves(settings.seed & 1 == 0);
+            Shard {
+                dispatch,
+                sockets: Arena::new(),
+                parcels: VecDeque::new(),
+                updates: VecDeque::new(),
+                has_work: false,
+            }
+        };
+        let topology = Topology::new(Settings::new(&settings.router_id, now.0), now);
+        Node { shards: (0..shards).map(shard).collect(), settings, topology, random, observer: |_| {} }
+    }
+
+    pub fn routes(&self) -> &RouteTable {
+        self.topology.routes()
+    }
+
+    pub fn add_connection(
+        &mut self,
+        socket: Socket,
+        profile: Profile,
+        engine: &engine::Settings,
+        link_capacity: u32,
+        now: Time,
+    ) {
+        let (container_id, memory) = (self.settings.router_id.clone(), self.settings.memory.clone());
+        let settings = Arc::new(profile.engine_settings(engine::Settings { container_id, memory, ..engine.clone() }));
+        let number = self.random.below(self.shards.len() as u64) as usize;
+        let shard = &mut self.shards[number];
+        let id = shard.sockets.insert(socket);
+        shard.has_work = true;
+        if profile.is_connector {
+            shard.dispatch.dialed(id, &settings, link_capacity, Arc::new(profile), now);
+        } else {
+            shard.dispatch.accepted(id, &settings, link_capacity, now);
+            shard.dispatch.set_profile(id, Arc::new(profile));
+        }
+    }
+
+    pub fn deadline(&self) -> Time {
+        self.shards.iter().filter_map(Shard::deadline).fold(self.topology.poll_timeout(), Time::min)
+    }
+
+    pub fn step(&mut self, now: Time, checks_invariants: bool) {
+        for number in 0..self.shards.len() {
+            if self.shards[number].deadline().is_some_and(|at| at <= now) && self.random.percent(80) {
+                self.step_shard(number, now);
+                if checks_invariants {
+                    assert_eq!(
+                        self.shards[number].dispatch.router().check_invariants(),
+                        Ok(()),
+                        "{}",
+                        self.settings.router_id
+                    );
+                }
+                self.pass_on(number, now);
+            }
+        }
+        if self.topology.poll_timeout() <= now {
+            self.topology.handle_timeout(now);
+        }
+        while let Some(update) = self.topology.poll_update() {
+            match update.shard() {
+                Some(shard) => self.shards[usize::from(shard.0)].updates.push_back(update),
+                None => self.shards.iter_mut().for_each(|shard| shard.updates.push_back(update.clone())),
+            }
+        }
+        while self.topology.poll_log().is_some() {}
+    }
+
+    fn step_shard(&mut self, number: usize, now: Time) {
+        let shard = &mut self.shards[number];
+        let sockets: Vec<_> = shard.sockets.iter().map(|(id, socket)| (id, socket.clone())).collect();
+        let mut touched = Vec::with_capacity(256);
+        while let Some(update) = shard.updates.pop_front_if(|_| self.random.percent(90)) {
+            shard.dispatch.apply_network_update(update, now);
+        }
+        (self.observer)(true);
+        for (id, socket) in &sockets {
+            shard.read(*id, socket, &mut self.random, now);
+        }
+        while let Some((from, parcel)) = shard.parcels.pop_front_if(|_| self.random.percent(90)) {
+            shard.dispatch.handle_parcel(from, parcel, now);
+        }
+        shard.dispatch.run(now, &mut touched);
+        (self.observer)(false);
+    }
+
+    /// Delivers a shard's output to its sockets, the other shards and the control thread.
+    fn pass_on(&mut self, number: usize, now: Time) {
+        while let Some((id, to)) = self.shards[number].dispatch.poll_move() {
+            let shard = &mut self.shards[number];
+            let (moved, socket) = shard.dispatch.take(id, now).zip(shard.sockets.remove(id)).expect("it is moving");
+            let shard = &mut self.shards[usize::from(to.0)];
+            shard.dispatch.adopt(shard.sockets.insert(socket), moved, now);
+        }
+        let (shard, mut parcels, mut edges) = (&mut self.shards[number], Vec::new(), Vec::new());
+        shard.write(now);
+        while shard.dispatch.poll_report().is_some() {}
+        shard.dispatch.flush_notifications(|notification| {
+            if let Notification::Network(event) = notification {
+                self.topology.handle_event(event, now);
+            }
+            Ok(())
+        });
+        shard.dispatch.flush_parcels(|to, parcel| {
+            parcels.push((to, parcel));
+            Ok(())
+        });
+        shard.dispatch.flush_edges(|address, edge| {
+            edges.push((address.to_owned(), *edge));
+            true
+        });
+        for (to, parcel) in parcels {
+            self.shards[usize::from(to.0)].parcels.push_back((ShardId(number as u16), parcel));
+        }
+        for shard in self.shards.iter_mut().filter(|_| !edges.is_empty()) {
+            edges.iter().for_each(|(address, edge)| shard.dispatch.publish(address, *edge, 0));
+            shard.has_work = true;
+        }
+    }
+
+    /// Returns the numbers of deliveries, mobile addresses and links on all shards.
+    pub fn remains(&self) -> [usize; 3] {
+        let routers = self.shards.iter().map(|shard| shard.dispatch.router());
+        routers.fold([0; 3], |[deliveries, addresses, links], router| {
+            let mobile = router.address_views().filter(|(_, address)| address.key().starts_with('M')).count();
+            [
+                deliveries + router.deliveries_len(),
+                addresses + mobile,
+                links + router.links_len() + router.peer_links_len(),
+            ]
+        })
+    }
+}

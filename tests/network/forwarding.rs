@@ -1,0 +1,240 @@
+//! Forwarding, balancing and credit across routers, in virtual time.
+
+use ringway::outcome::StateKind;
+use ringway::routing::{AddressAttributes, AddressMatch, AddressRule, Marks};
+use ringway::sim::network::{self, Network, Receiver, Sender};
+use std::time::Duration;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn line(shards: &[u16], cost: u32) -> Network {
+    let mut network = Network::new(shards.iter().sum::<u16>().into());
+    network.line(shards, cost);
+    network
+}
+
+/// Attaches a receiver and waits until all routers know it.
+fn receive(network: &mut Network, router: usize, receiver: Receiver) -> usize {
+    let client = network.add_receiver(router, receiver);
+    network.advance(2 * SECOND);
+    client
+}
+
+fn never_settling(address: &str, credit: u32) -> Receiver {
+    Receiver { service_time: None, ..Receiver::new(address, credit) }
+}
+
+fn slow(address: &str, credit: u32, milliseconds: u64) -> Receiver {
+    Receiver { service_time: Some(Duration::from_millis(milliseconds)), ..Receiver::new(address, credit) }
+}
+
+fn received(network: &Network, client: usize) -> usize {
+    network.clients[client].receipts.len()
+}
+
+#[track_caller]
+fn expect(network: &mut Network, client: usize, count: usize, seconds: u32) {
+    network.advance_until(seconds * SECOND, |network| received(network, client) >= count);
+    assert_eq!(received(network, client), count);
+}
+
+/// `RINGWAY_NETWORK_SEEDS=FIRST..END` chooses the seeds.
+#[test]
+fn random_networks_survive_faults() {
+    let seeds = std::env::var("RINGWAY_NETWORK_SEEDS").unwrap_or_else(|_| "0..400".into());
+    let (first, end) = seeds.split_once("..").expect("FIRST..END");
+    let (mut delivered, mut failed) = (0, Vec::new());
+    for seed in first.parse().unwrap()..end.parse().unwrap() {
+        match std::panic::catch_unwind(|| network::run(seed)) {
+            Ok(count) => delivered += count,
+            Err(_) => failed.push(seed),
+        }
+    }
+    assert!(failed.is_empty(), "failed seeds: {failed:?}");
+    assert!(delivered > 0);
+    println!("{delivered} messages delivered");
+}
+
+#[test]
+fn work_spills_over_when_the_local_backlog_exceeds_the_cost() {
+    for shards in [[1, 1], [2, 3]] {
+        let mut network = line(&shards, 100);
+        let consumers = [0, 1].map(|router| receive(&mut network, router, never_settling("work", 250)));
+        network.add_sender(0, Sender::new("work", 140));
+        network.advance(SECOND);
+        assert_eq!(consumers.map(|client| received(&network, client)), [120, 20]);
+    }
+}
+
+#[test]
+fn consumers_get_work_in_proportion_to_their_speed() {
+    for ingress in 0..3 {
+        let mut network = line(&[1, 2, 1], 1);
+        let consumers = [0, 1, 2].map(|router| receive(&mut network, router, slow("work", 10, 10 << router)));
+        network.add_sender(ingress, Sender::new("work", 1400));
+        network.advance(12 * SECOND);
+        let counts = consumers.map(|client| received(&network, client));
+        assert!(
+            counts.iter().zip([800, 400, 200]).all(|(count, ideal)| count.abs_diff(ideal) * 100 <= ideal * 15),
+            "{counts:?}"
+        );
+    }
+}
+
+#[test]
+fn remote_senders_share_a_consumers_credit() {
+    for (egress, senders_first) in [(2, false), (1, false), (2, true), (1, true)] {
+        let mut network = line(&[1, 2, 3], 1);
+        if !senders_first {
+            receive(&mut network, egress, never_settling("work", 10));
+        }
+        for number in 0..20 {
+            network.add_sender((egress + 1 + number % 2) % 3, Sender::new("work", 1000));
+        }
+        network.advance(2 * SECOND);
+        if senders_first {
+            receive(&mut network, egress, never_settling("work", 10));
+        }
+        network.advance(30 * SECOND);
+        let taken: usize = network.clients.iter().map(|client| client.outcomes.len()).sum();
+        println!("{taken} messages taken");
+        assert!((20..=100).contains(&taken), "{taken} messages taken");
+    }
+}
+
+#[test]
+fn senders_get_similar_shares_wherever_they_attach() {
+    let mut network = line(&[1, 1, 1], 1);
+    receive(&mut network, 2, slow("work", 60, 5));
+    let senders = [0, 0, 0, 0, 1, 2].map(|router| network.add_sender(router, Sender::new("work", usize::MAX)));
+    network.advance(30 * SECOND);
+    let counts = senders.map(|client| network.clients[client].outcomes.len());
+    assert!(counts.iter().all(|count| (600..1600).contains(count)), "{counts:?}");
+}
+
+fn presettled_flood(count: usize) {
+    let mut network = line(&[1, 2, 1], 1);
+    let consumer = receive(&mut network, 2, Receiver::new("work", 50));
+    let sender = network.add_sender(0, Sender { is_presettled: true, ..Sender::new("work", count) });
+    assert!(network.advance_until(3600 * SECOND, |network| {
+        assert!(network.clients[sender].outcomes.len() - received(network, consumer) <= 1000);
+        received(network, consumer) == count
+    }));
+    assert!(network.clients[consumer]
+        .receipts
+        .iter()
+        .enumerate()
+        .all(|(at, receipt)| receipt.sequence == at && receipt.is_presettled));
+}
+
+#[test]
+fn presettled_messages_wait_for_a_slow_consumer() {
+    presettled_flood(if cfg!(debug_assertions) { 20_000 } else { 1_000_000 });
+}
+
+#[test]
+fn stalled_destinations_hold_up_neither_other_addresses_nor_hellos() {
+    for shards in [[1, 1, 1], [2, 3, 2]] {
+        let mut network = line(&shards, 1);
+        let version = network.route_version(0);
+        receive(&mut network, 2, never_settling("stalled", 1));
+        receive(&mut network, 2, Receiver { stalls: true, ..Receiver::new("stream", 1) });
+        let caller = receive(&mut network, 2, never_settling("", 1));
+        let other = receive(&mut network, 2, Receiver::new("other", 100));
+        let reply_to = network.clients[caller].address.clone().unwrap();
+        network.add_sender(0, Sender { is_presettled: true, ..Sender::new("stalled", 5000) });
+        network.add_sender(0, Sender { is_anonymous: true, ..Sender::new(&reply_to, 2000) });
+        network.add_sender(0, Sender { sizes: vec![32 << 20], ..Sender::new("stream", 1) });
+        network.advance(10 * SECOND);
+        network.add_sender(0, Sender { sizes: vec![100, 100, 100, 100_000], ..Sender::new("other", 400) });
+        expect(&mut network, other, 400, 2);
+        assert_eq!(network.route_version(0), version);
+    }
+}
+
+#[test]
+fn a_stalled_subscriber_does_not_stop_remote_multicast() {
+    for (stalled_at, is_presettled) in [(2, true), (1, true), (2, false)] {
+        let mut network = line(&[1, 1, 2], 1);
+        receive(&mut network, stalled_at, never_settling("multicast", 0));
+        let healthy = receive(&mut network, 2, Receiver::new("multicast", 100));
+        network.add_sender(0, Sender { is_presettled, ..Sender::new("multicast", 2000) });
+        // An unsettled message has no outcome until the stalled subscriber is detached.
+        expect(&mut network, healthy, 2000, if is_presettled { 3 } else { 35 });
+    }
+}
+
+#[test]
+fn waiting_messages_take_the_other_path_when_a_connection_fails() {
+    let mut network = line(&[2, 1, 1], 1);
+    network.connect([0, 2], 1);
+    network.engine.strip_outgoing = false;
+    let consumer = receive(&mut network, 2, slow("work", 5, 20));
+    let sender = network.add_sender(0, Sender { is_anonymous: true, ..Sender::new("work", 200) });
+    network.advance(SECOND);
+    network.disconnect([0, 2]);
+    network.advance(10 * SECOND);
+    let count = |kind| network.clients[sender].outcomes.iter().filter(|outcome| **outcome == Some(kind)).count();
+    assert_eq!(count(StateKind::Accepted) + count(StateKind::Modified), 200);
+    assert!(count(StateKind::Modified) <= 10);
+    assert_eq!(network.clients[consumer].receipts.last().unwrap().trace, [0, 1, 2]);
+}
+
+#[test]
+fn a_higher_priority_passes_a_congested_link() {
+    let mut network = Network::new(0);
+    (network.link_capacity, network.latency) = (5, Duration::from_millis(50));
+    network.line(&[2, 1], 1);
+    network.link_capacity = 250;
+    let [bulk, urgent] = ["bulk", "urgent"].map(|address| receive(&mut network, 1, Receiver::new(address, 500)));
+    network.add_sender(0, Sender::new("bulk", 500));
+    network.advance(SECOND);
+    network.add_sender(0, Sender { priority: Some(9), ..Sender::new("urgent", 20) });
+    expect(&mut network, urgent, 20, 1);
+    assert!(received(&network, bulk) < 150);
+}
+
+#[test]
+fn alerts_count_remote_deliveries_and_reach_remote_subscribers() {
+    let mut network = Network::new(0);
+    let attributes = AddressAttributes { alert_count: Some(Marks { up: 10, down: 2 }), ..Default::default() };
+    network.settings.rules.insert(AddressRule { matches: AddressMatch::Prefix("work".into()), attributes }).unwrap();
+    network.line(&[2, 1, 3], 1);
+    let events = Receiver::new("_topo/0/R0/$events.threshold", 10);
+    let [local, early] = [0, 2].map(|router| receive(&mut network, router, events.clone()));
+    let consumer = receive(&mut network, 1, never_settling("work", 100));
+    network.add_sender(0, Sender::new("work", 10));
+    expect(&mut network, consumer, 10, 1);
+    let late = receive(&mut network, 2, events);
+    network.clients[consumer].disconnect();
+    network.advance(SECOND);
+    for client in [local, early, late] {
+        let texts: Vec<_> = network.clients[client].events.iter().map(|event| String::from_utf8_lossy(event)).collect();
+        assert!(
+            matches!(&texts[..], [up, down] if up.contains("increasing") && up.contains("R0") && down.contains("decreasing")),
+            "{texts:?}"
+        );
+        assert_eq!(texts[0].contains("replayed"), client == late);
+    }
+}
+
+#[test]
+fn clients_cannot_use_control_addresses() {
+    let mut network = line(&[2, 1], 1);
+    for address in [
+        "amqp:/_local/qdhello",
+        "_topo/0/all/qdrouter",
+        "_topo/0/R0/qdrouter",
+        "_topo/0/R1/qdrouter.ma",
+        "_$events/R1/x",
+    ] {
+        let refused =
+            [network.add_sender(0, Sender::new(address, 1)), network.add_receiver(0, Receiver::new(address, 1))];
+        let anonymous = network.add_sender(0, Sender { is_anonymous: true, ..Sender::new(address, 1) });
+        network.advance(SECOND);
+        for client in refused {
+            assert_eq!(network.clients[client].error.as_deref(), Some("amqp:unauthorized-access"), "{address}");
+        }
+        assert_eq!(network.clients[anonymous].outcomes, [Some(StateKind::Rejected)], "{address}");
+    }
+}
