@@ -99,10 +99,7 @@ export function isAlerting(address: Address): boolean {
 
 /** Whether a router does more with an address than know of remote consumers. */
 export function isInUse(address: Address): boolean {
-  return (
-    address.remoteCount === 0 ||
-    address.localInLinks + address.subscriberCount + address.depthMessages + address.deliveriesIngress > 0
-  );
+  return address.localInLinks + address.subscriberCount + address.depthMessages + address.deliveriesIngress > 0;
 }
 
 export function outstanding(link: Entity<"router.link">): number {

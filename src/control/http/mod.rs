@@ -28,6 +28,7 @@ use crate::config::{Configured, ListenerConfig};
 use crate::dispatch::details::RouterDetails;
 use crate::dispatch::{RouterRow, Table};
 use crate::engine;
+use crate::log::{Level, Module};
 use crate::shard::{Acceptance, Endpoint};
 use crate::time::RateLimit;
 use crate::transport::tls;
@@ -84,6 +85,8 @@ pub struct Site {
     files: Option<Files>,
     tls: Option<Arc<tls::Handle>>,
     websockets: Option<WebSockets>,
+    /// Anonymous clients get AMQP here only because that is the default.
+    is_open_by_default: bool,
 }
 
 impl Site {
@@ -104,6 +107,9 @@ impl Site {
             healthz: listener.healthz,
             metrics: listener.metrics,
             files: listener.http_root_dir.as_ref().map(ServeDir::new),
+            is_open_by_default: listener.websockets
+                && section.explicit("websockets").is_none()
+                && !section.boolean("authenticatePeer"),
             tls: endpoint.tls.clone(),
             websockets: listener.websockets.then(|| WebSockets::new(acceptance, section.list("allowedOrigins"))),
         }
@@ -157,6 +163,14 @@ impl Http {
 
     /// Serves on a bound socket from now on.
     pub fn listen(self: &Rc<Http>, bound: Bound) -> io::Result<()> {
+        let place = bound.socket.local_addr()?;
+        if bound.site.is_open_by_default && !place.ip().is_loopback() {
+            let text = format!(
+                "{place} accepts AMQP over WebSocket without a login; set 'websockets: no' to serve only HTTP, or \
+                 'websockets: yes' to confirm"
+            );
+            self.reporter.borrow_mut().log().write(Module::Http, Level::Warning, format_args!("{text}"));
+        }
         bound.socket.set_nonblocking(true)?;
         let socket = TcpListener::from_std(bound.socket)?;
         let identity = bound.site.identity.clone();
