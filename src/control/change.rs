@@ -73,7 +73,9 @@ impl Management {
             Change::Create { entity, made: Made::Listener(listener) } => {
                 self.open_listener(&entity.identity, listener, entity.section.as_ref()).await
             }
-            Change::Create { made: Made::Address(address), .. } => self.add_address(address).await,
+            Change::Create { made: Made::Address(address), entity } => {
+                self.add_address(address, entity.section.as_ref()).await
+            }
             Change::Delete { deleted: Deleted::Listener(identity), .. } => self.close_listener(identity).await,
             Change::Delete { deleted: Deleted::Address(matches), .. } => self.remove_address(matches).await,
             Change::UpdateLog { config, .. } => self.update_log(config).await,
@@ -146,10 +148,16 @@ impl Management {
         Ok(())
     }
 
-    async fn add_address(&self, address: &AddressConfig) -> Result<(), Failure> {
+    async fn add_address(&self, address: &AddressConfig, section: Option<&Configured>) -> Result<(), Failure> {
         let rule = settings::rule(address);
         self.rules.borrow_mut().insert(rule.clone()).map_err(|text| failure(Status::BadRequest, text))?;
         self.shards.change_all(|| shard::Change::AddRule(Box::new(rule.clone()))).await;
+        if let Some(phases) = section.map(super::autolinks::phases).filter(|phases| *phases != Default::default()) {
+            for shard in 0..self.shards.len() {
+                let matches = rule.matches.clone();
+                self.shards.call(shard, move |dispatch, _| dispatch.set_phases(&matches, phases)).await;
+            }
+        }
         if has_marks(&rule) {
             self.uses_marks.set(true);
         }

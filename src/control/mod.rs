@@ -17,6 +17,7 @@
 //! `management` (answering requests), `http`.
 
 mod auth;
+mod autolinks;
 mod change;
 mod connectors;
 mod endpoints;

@@ -29,6 +29,7 @@ pub(super) struct Services {
     pub tls: Rc<Profiles>,
     pub connectors: Connectors,
     pub link_routes: LinkRoutes,
+    pub autolinks: super::autolinks::AutoLinks,
     pub refusals: Refusals,
     pub auth: Auth,
     pub policy: PolicyService,
@@ -51,6 +52,7 @@ impl Services {
             tls: Rc::new(Profiles::load(config, log)?),
             connectors: Connectors::default(),
             link_routes: LinkRoutes::new(config)?,
+            autolinks: Default::default(),
             refusals: Refusals::default(),
             auth: Auth::new(config)?,
             policy: PolicyService::new(config)?,
@@ -73,6 +75,7 @@ impl Management {
         tokio::task::spawn_local(self.clone().run_topology());
         self.start_policy();
         self.start_link_routes();
+        self.start_autolinks();
         self.start_connectors();
     }
 
@@ -91,6 +94,7 @@ impl Management {
                 crate::log::Level::Warning,
                 format_args!("{line}"),
             ),
+            Notification::AutoLink(change) => self.handle_autolink_status(change),
             Notification::Container(event) => self.handle_container_event(event),
             Notification::Connector(connector, event) => self.services.connectors.handle_event(connector, event),
             Notification::Network(event) => self.handle_network_event(event),
@@ -114,6 +118,10 @@ impl Management {
             "sslProfile" => self.edit_ssl_profile(edit).await,
             "authServicePlugin" => self.edit_auth_service(edit),
             "vhost" => self.edit_vhost(edit).await,
+            "autoLink" => {
+                self.edit_autolink(edit).await;
+                Ok(())
+            }
             "linkRoute" | "connectionLinkRoute" => self.edit_link_route(edit, connection).await,
             "connector" => self.edit_connector(edit),
             entity => Err(Response::error(Status::NotImplemented, format!("{entity} cannot be changed at run time"))),

@@ -114,10 +114,17 @@ pub(super) fn connector_link_capacity(section: &Configured) -> u32 {
 }
 
 pub fn rules(config: &Config) -> Result<AddressRules, ControlError> {
-    AddressRules::new(config.addresses.iter().map(rule).collect()).map_err(|error| {
+    let mut rules = AddressRules::new(config.addresses.iter().map(rule).collect()).map_err(|error| {
         let line = config.addresses.get(error.rule).map_or(0, |address| address.line);
         ControlError::Configuration(line, format!("address: {error}"))
-    })
+    })?;
+    for section in config.sections("address") {
+        let prefix = section.text("prefix").map(AddressMatch::Prefix);
+        if let Some(matches) = prefix.or(section.text("pattern").map(AddressMatch::Pattern)) {
+            rules.set_phases(&matches, super::autolinks::phases(section));
+        }
+    }
+    Ok(rules)
 }
 
 pub fn router(config: &Config, router_id: &str, memory: &Arc<Memory>) -> Result<RouterSettings, ControlError> {

@@ -164,6 +164,7 @@ impl Dispatch {
         owner: ShardId,
         attach: Box<RemoteAttach>,
     ) {
+        let binding = self.binding(id, link, &attach);
         let Some(peer) = find(&mut self.peers, id) else { return };
         let Some(direction) = attach.direction else { return };
         let RemoteAttach { name, session, sender_settle_mode, receiver_settle_mode, terminus, .. } = *attach;
@@ -183,7 +184,9 @@ impl Dispatch {
             sender_settle_mode,
             receiver_settle_mode,
         });
-        self.note_home(id, link, owner, Happened::Attached(attaching));
+        let port = Port { connection: id, link };
+        self.outbox.push_message(owner, Message::Attach { port, attaching, binding }, &[], &Payload::new());
+        self.cost_of(owner, id);
     }
 
     /// A link is over: its owner hears so, whether it has answered the attach or not.
@@ -567,6 +570,7 @@ impl Dispatch {
                     return;
                 }
                 peer.links.insert(link);
+                self.autolink_bound(id, link, token);
                 self.report(Report::LinkAttached { connection, link: token, name, address, direction });
             }
             Err(fault) => {

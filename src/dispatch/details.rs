@@ -115,10 +115,21 @@ impl Dispatch {
         details
     }
 
+    fn broker_traffic(&self, address: Option<crate::ids::AddressId>) -> Traffic {
+        let traffic = self.router.broker_traffic(address);
+        Traffic {
+            ingress_route_container: traffic.ingress,
+            egress_route_container: traffic.egress,
+            redirected_to_fallback: traffic.redirected,
+            ..Traffic::default()
+        }
+    }
+
     fn router_details(&self) -> RouterDetails {
-        let traffic = Traffic { transit: self.router.transit().sent, ..Traffic::default() };
+        let traffic = Traffic { transit: self.router.transit().sent, ..self.broker_traffic(None) };
         RouterDetails {
             traffic,
+            auto_links: self.autolinks.len() as u64,
             nodes: if self.router.uplink().is_some() { 0 } else { self.router.routes().iter().count() as u64 },
             ..RouterDetails::default()
         }
@@ -126,7 +137,7 @@ impl Dispatch {
 
     fn address_details(&self, row: &AddressRow) -> AddressDetails {
         AddressDetails {
-            traffic: Traffic { transit: self.router.address_transit(row.id), ..Traffic::default() },
+            traffic: Traffic { transit: self.router.address_transit(row.id), ..self.broker_traffic(Some(row.id)) },
             remote_routers: self.router.remote_router_ids(row.id),
             outstanding: self.router.outstanding_by_neighbor(row.id),
             ..AddressDetails::default()

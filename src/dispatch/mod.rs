@@ -20,8 +20,10 @@ mod access;
 mod admission;
 mod annotations;
 mod anonymous;
+pub(crate) mod autolink;
 mod away;
 mod batch;
+mod binding;
 mod commands;
 mod connections;
 mod connector;
@@ -170,6 +172,7 @@ pub struct Dispatch {
     own_relays: BTreeSet<(LinkHandle, ShardId)>,
     runs: Runs,
     link_routes: link_route::LinkRoutes,
+    autolinks: autolink::AutoLinks,
     stopped: bool,
     next_number: u64,
     pub deliveries_in: u64,
@@ -269,6 +272,7 @@ impl Dispatch {
             own_relays: BTreeSet::new(),
             runs: Runs::default(),
             link_routes: Default::default(),
+            autolinks: Default::default(),
             stopped: false,
             next_number: 1 + u64::from(shard.0),
             deliveries_in: 0,
@@ -429,7 +433,9 @@ impl Dispatch {
                     self.attach_asked(id, link, attach, now)
                 }
             }
+            Event::LinkAnswered { link, attach, .. } => self.autolink_answered(id, link, *attach, now),
             Event::LinkEnded { link, token, closed, error } => {
+                self.autolink_ended(id, link, error.as_deref(), now);
                 self.link_forgotten(id, link);
                 self.link_ended_elsewhere(id, link, token, closed);
                 if let Some(token) = token {
@@ -473,9 +479,10 @@ impl Dispatch {
             sender_settle_mode: attach.sender_settle_mode,
             receiver_settle_mode: attach.receiver_settle_mode,
         };
+        let binding = self.binding(id, link, attach);
         let answer = match self.refuses_subscription(direction, &attach.terminus) {
             Some(fault) => Err(fault),
-            None => self.router.attach(asked, now),
+            None => self.router.attach_bound(asked, binding, now),
         };
         let Some(engine) = self.engine(id) else { return };
         match answer {
@@ -490,6 +497,7 @@ impl Dispatch {
                 if let Some(peer) = find(&mut self.peers, id) {
                     peer.links.insert(link);
                 }
+                self.autolink_bound(id, link, attached.link);
                 let link = attached.link;
                 if let Some(from) = attached.events_from {
                     self.publisher.joined(link, from);
@@ -730,6 +738,9 @@ impl Dispatch {
             self.apply_outputs();
             self.report_links();
         }
+        if self.autolinks.poll_timeout().is_some_and(|at| at <= now) {
+            self.attach_due_autolinks(now);
+        }
         if !self.deferred.is_empty() && now > self.deferred_at {
             self.resume();
         }
@@ -776,7 +787,11 @@ impl Dispatch {
 
     /// When to call `run` though nothing happens.
     pub fn next_timeout(&self) -> Option<Time> {
-        let timeout = crate::time::earliest([self.router.poll_timeout(), self.next_address_report()]);
+        let timeout = crate::time::earliest([
+            self.router.poll_timeout(),
+            self.autolinks.poll_timeout(),
+            self.next_address_report(),
+        ]);
         // Who rests for a crowded shard goes on when that has room.
         let goes_on = |id: &ConnectionId| {
             let peer = self.peers.get(id.index as usize).and_then(Option::as_ref);

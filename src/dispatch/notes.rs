@@ -61,6 +61,7 @@ impl Dispatch {
                 let payload = bytes.payload(count, &mut self.packer);
                 self.handle_forwarding(from, message, payload, now);
             }
+            Message::Attach { port, attaching, binding } => self.attach_for(from, port, &attaching, binding, now),
             Message::DisposeSent { port, delivery, state, settled } => {
                 self.dispose_queued(port, delivery, state, settled)
             }

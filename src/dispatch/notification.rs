@@ -7,6 +7,7 @@ use super::Dispatch;
 use std::any::Any;
 
 pub(crate) enum Notification {
+    AutoLink(super::autolink::StatusChange),
     Container(super::link_route::ContainerEvent),
     /// A step in the login or admission of connection `[Cn]`, or a line to log about it.
     Access {

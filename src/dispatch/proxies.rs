@@ -19,7 +19,7 @@ use crate::mesh::parcel::{cost_bytes, Accepted, Attaching, Decided, Happened};
 use crate::mesh::Note;
 use crate::outcome::StateKind;
 use crate::payload::Payload;
-use crate::routing::{rejected, Arrival, Attach, Output, Router};
+use crate::routing::{rejected, Arrival, Attach, Binding, Output, Router};
 use crate::time::Time;
 use std::collections::{BTreeMap, HashMap};
 
@@ -325,7 +325,7 @@ impl Dispatch {
 
     pub(super) fn happened(&mut self, home: ShardId, port: Port, what: Happened, payload: Cargo<'_>, now: Time) {
         if let Happened::Attached(attaching) = what {
-            return self.attach_for(home, port, &attaching, now);
+            return self.attach_for(home, port, &attaching, Binding::default(), now);
         }
         let Some(own) = self.proxies.link_mut(home, port) else { return };
         let (link, is_looked_through) = (own.link, own.arrived.is_some());
@@ -403,7 +403,7 @@ impl Dispatch {
         arrived.deliveries.get(&wire.delivery_id).copied().filter(|delivery| self.router.is_here(*delivery))
     }
 
-    fn attach_for(&mut self, home: ShardId, port: Port, attaching: &Attaching, now: Time) {
+    pub(super) fn attach_for(&mut self, home: ShardId, port: Port, attaching: &Attaching, binding: Binding, now: Time) {
         self.apply_outputs();
         let id = match self.proxies.of(home, port.connection) {
             Some(id) => id,
@@ -413,7 +413,7 @@ impl Dispatch {
                 id
             }
         };
-        let answer = self.router.attach(
+        let answer = self.router.attach_bound(
             Attach {
                 port: Port { connection: id, link: port.link },
                 session: attaching.session,
@@ -423,6 +423,7 @@ impl Dispatch {
                 sender_settle_mode: attaching.sender_settle_mode,
                 receiver_settle_mode: attaching.receiver_settle_mode,
             },
+            binding,
             now,
         );
         let answer = answer.map(|attached| {

@@ -170,6 +170,33 @@ impl Engine {
         Ok(link)
     }
 
+    /// As `open_link`, without a token. After `LinkAnswered`, `accept_link` or `refuse_link` decides on the link.
+    pub(crate) fn open_unbound_link(
+        &mut self,
+        session: SessionNumber,
+        name: &str,
+        direction: Direction,
+        fields: &AttachFields,
+    ) -> Result<LinkHandle, AttachError> {
+        let link = self.open_link(session, LinkId { index: 0, generation: 0 }, name, direction, fields)?;
+        if let Some(state) = self.links.get_mut(link) {
+            state.token = None;
+        }
+        Ok(link)
+    }
+
+    pub(super) fn is_unbound(&self, link: LinkHandle) -> bool {
+        self.links.get(link).is_some_and(|link| link.state == LinkState::Attached && link.token.is_none())
+    }
+
+    /// Gives an unbound link its token, and reports the credit that has arrived so far.
+    pub(super) fn bind_link(&mut self, link: LinkHandle, token: LinkId) {
+        self.set_link_token(link, token);
+        if self.links.get(link).is_some_and(|link| link.flow_seen) {
+            self.due.queue.push_back(super::connection::Queued::Credit(link));
+        }
+    }
+
     /// Whether an attach with these fields fits into one of the peer's frames.
     pub(crate) fn attach_fits(&self, name: &str, fields: &AttachFields) -> bool {
         let widest = wire::Attach {

@@ -300,6 +300,9 @@ impl Engine {
 impl Engine {
     /// Accepts an attach. `token` is handed back by `link_token` and `LinkEnded`.
     pub fn accept_link(&mut self, link: LinkHandle, token: LinkId, answer: LinkAnswer<'_>) {
+        if self.is_unbound(link) {
+            return self.bind_link(link, token);
+        }
         let Some(state) = self.links.get_mut(link).filter(|link| link.state == LinkState::Announced) else { return };
         state.settles_second = answer.receiver_settle_mode == ReceiverSettleMode::Second;
         let asked = state.asked.take().unwrap_or_default();
@@ -322,6 +325,9 @@ impl Engine {
     /// Refuses an attach: an attach with a null terminus at our end, then detach(closed, error) (section 2.6.3). No
     /// `LinkEnded` follows.
     pub fn refuse_link(&mut self, link: LinkHandle, fault: &Fault) {
+        if self.is_unbound(link) {
+            return self.detach(link, fault);
+        }
         if !self.links.get(link).is_some_and(|link| link.state == LinkState::Announced) {
             return;
         }

@@ -55,13 +55,8 @@ impl Agent {
         };
         agent.add(MANAGEMENT, Some("self".to_owned()), BTreeMap::new());
         for configured in config.entities.iter().filter(|one| !matches!(one.entity, "router" | "log")) {
-            let (name, mut attributes) = store::values(configured);
+            let (name, attributes) = store::values(configured);
             let Some(entity) = crate::config::schema::find(configured.entity) else { continue };
-            if let (Some(unserved), "autoLink" | "connector") = (&entity.unserved, configured.entity) {
-                let attribute = if configured.entity == "autoLink" { "lastError" } else { "connectionMsg" };
-                let text = format!("not served by this version ({}): {}", unserved.feature, unserved.instead);
-                attributes.insert(attribute.to_owned(), Datum::text(&text));
-            }
             if let Some(kind) = agent.schema.find(entity.type_name) {
                 let entity = agent.store.make(&agent.schema, kind, name, attributes);
                 agent.store.keep(Entity { section: Some(configured.clone()), ..entity });

@@ -204,19 +204,25 @@ impl Store {
 
 /// What an entity of a type has though nobody says so.
 fn fill(short: &str, attributes: &mut BTreeMap<String, Datum>) {
+    let is_set = |name: &str| attributes.get(name).and_then(Datum::as_boolean) == Some(true);
+    let is_incoming = attributes.get("direction").and_then(Datum::as_text) == Some("in");
+    let default_phase = Datum::integer((is_set("waypoint") || is_incoming && !is_set("fallback")).into());
     let mut put = |name: &str, value: Datum| {
         attributes.entry(name.to_owned()).or_insert(value);
     };
     match short {
         "router.config.address" => {
             put("ingressPhase", Datum::integer(0));
-            put("egressPhase", Datum::integer(0));
+            put("egressPhase", default_phase);
             put("priority", Datum::integer(-1));
             let fallback = attributes.get("enableFallback").cloned().unwrap_or_else(|| Datum::boolean(false));
             attributes.insert("fallback".to_owned(), fallback);
         }
         "router.config.linkRoute" => put("operStatus", Datum::text("inactive")),
-        "router.config.autoLink" => put("operStatus", Datum::text("inactive")),
+        "router.config.autoLink" => {
+            put("operStatus", Datum::text("inactive"));
+            put("phase", default_phase);
+        }
         "connector" => put("connectionStatus", Datum::text("INITIALIZING")),
         "router" => put("area", Datum::text("0")),
         "policy" => {

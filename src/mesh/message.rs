@@ -7,6 +7,12 @@ use crate::outcome::State;
 
 #[derive(Debug)]
 pub(crate) enum Message {
+    /// To an address's owner: a link attaches.
+    Attach {
+        port: Port,
+        attaching: Box<super::parcel::Attaching>,
+        binding: crate::routing::Binding,
+    },
     OnwardAttach(Box<super::link_pair::OnwardAttach>),
     /// For one half of a routed link, with `bytes` of payload.
     LinkPair {

@@ -45,6 +45,7 @@ pub struct Address {
     pub ingress_rate: Rate,
     pub egress_rate: Rate,
     pub latency: Latency,
+    pub(super) broker: super::broker::Brokered,
     pub(super) remote: Option<Box<Remote>>,
     pub(super) advertised: Advertised,
     pub(super) edge_links: Option<Box<super::network::EdgeLinks>>,
@@ -84,6 +85,7 @@ impl Address {
             ingress_rate: Rate::default(),
             egress_rate: Rate::default(),
             latency: Latency::default(),
+            broker: Default::default(),
             remote: None,
             edge_links: None,
             advertised: Advertised::default(),
@@ -146,6 +148,7 @@ impl Address {
         self.senders.is_empty()
             && self.consumers.is_empty()
             && self.depth.messages() == 0
+            && !self.broker.is_pinned()
             && self.remote_routers().is_empty()
     }
 }

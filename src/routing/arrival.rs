@@ -58,6 +58,7 @@ impl Router {
         now: Time,
     ) -> Option<DeliveryId> {
         self.begin(now);
+        let link_id = self.divert(link_id);
         let link = self.links.get_mut(link_id)?;
         if link.sender().is_none_or(|sender| sender.ended) {
             return None;
@@ -107,7 +108,7 @@ impl Router {
         match (refused, link_address) {
             (Some(outcome), _) => self.turn_away(slot, outcome),
             (None, Some(address)) => self.enter(slot, address, credit_slot),
-            (None, None) => match self.resolve(arrival.to, &envelope) {
+            (None, None) => match self.resolve_or_divert(arrival.to, &envelope) {
                 Ok(id) => {
                     if let Some(address) = self.addresses.get_mut(id) {
                         address.transit.received += u64::from(envelope.path.is_some());
@@ -127,13 +128,18 @@ impl Router {
         self.resolve(Some(to), &envelope).ok()
     }
 
+    fn resolve_or_divert(&mut self, to: Option<&str>, envelope: &Envelope) -> Result<AddressId, State> {
+        let primary = self.resolve(to, envelope);
+        self.divert_anonymous(primary.as_ref().ok().copied(), to, envelope).map_or(primary, Ok)
+    }
+
     /// The address that a message names, where somebody uses it; else the outcome that it gets.
     fn resolve(&mut self, to: Option<&str>, envelope: &Envelope) -> Result<AddressId, State> {
         let router_id = self.settings.router_id.as_str();
         let Some(name) = to.and_then(|to| name::parse(to, router_id)) else {
             return Err(settle::rejected("amqp:invalid-field", "the message names no address"));
         };
-        let name = name.with_phase(envelope.phase.unwrap_or(0));
+        let name = self.phased(name, crate::link::Direction::Incoming, envelope.phase);
         if envelope.path.is_none() && is_subscriber_address(name) || to.is_some_and(|to| is_control_address(to, name)) {
             return Err(settle::rejected("amqp:unauthorized-access", "only routers use this address"));
         }

@@ -6,6 +6,7 @@ use crate::limits;
 use crate::link::{Direction, Mode, Terminus};
 use crate::outcome::Fault;
 use crate::routing::address::Address;
+use crate::routing::broker::Binding;
 use crate::routing::counters::Counters;
 use crate::routing::credit::CreditSettings;
 use crate::routing::link::{Consumer, End, Link, Sender};
@@ -27,11 +28,15 @@ const NO_COORDINATOR: &str =
 impl Router {
     /// A peer attaches a link: accepted with a token for it, or refused.
     pub fn attach(&mut self, attach: Attach<'_>, now: Time) -> Result<Attached, Fault> {
+        self.attach_bound(attach, Binding::default(), now)
+    }
+
+    pub(crate) fn attach_bound(&mut self, attach: Attach<'_>, binding: Binding, now: Time) -> Result<Attached, Fault> {
         self.begin(now);
         let Some(capacity) = self.connections.link_capacity(attach.port.connection) else {
             return Err(Fault::link("amqp:internal-error", "the link's connection is unknown"));
         };
-        let (address, dynamic_address) = self.terminus_address(attach.direction, attach.terminus)?;
+        let (address, dynamic_address) = self.terminus_address(attach.direction, attach.terminus, binding.phase)?;
         let subscribes = self.is_subscription(attach.direction, attach.terminus);
         // The subscriber's address is its own; it goes by the common one.
         let dynamic_address = dynamic_address.filter(|_| !subscribes);
@@ -49,6 +54,7 @@ impl Router {
         });
         self.enlist(id, &attach, capacity);
         self.edge_link_attached(id, attach.name);
+        self.bind(id, &attach, binding);
         let subscription = address.filter(|_| subscribes);
         let events_from = subscription.map(|address| self.attach_own_sender(own_handle(id), Some(address)));
         Ok(Attached {
@@ -124,6 +130,7 @@ impl Router {
         &mut self,
         direction: Direction,
         terminus: &Terminus,
+        phase: Option<u8>,
     ) -> Result<(Option<AddressId>, Option<String>), Fault> {
         let (text, dynamic) = match terminus {
             Terminus::Coordinator => {
@@ -171,6 +178,7 @@ impl Router {
                 Err(Fault::link("amqp:unauthorized-access", "only the router sends to this address"))
             }
             (_, Some(name)) => {
+                let name = self.phased(name, direction, phase);
                 let name = self.localize(name);
                 let id = find_or_make(&mut self.addresses, &mut self.table, &self.settings, &mut self.edges, name)?;
                 Ok((Some(id), None))

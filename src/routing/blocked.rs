@@ -92,8 +92,8 @@ impl Router {
         let step = self.watch.round.step(self.links.slots_len(), self.now);
         let (page, _) = self.links.page(step.start, step.end - step.start);
         let dry: Vec<(LinkId, Duration)> = page
-            .filter(|(_, link)| !link.is_own() && !link.is_hop() && !link.is_unrouted())
-            .filter_map(|(id, _)| Some((id, self.link_view(id)?)))
+            .filter(|(_, link)| !link.is_own() && !link.is_hop() && !link.is_unrouted() && !link.is_twin())
+            .filter_map(|(id, _)| Some((id, self.link_view(self.active_sender(id))?)))
             .filter(|(_, view)| view.credit_available() == 0 && !view.is_ended())
             .map(|(id, view)| (id, view.zero_credit()))
             .collect();

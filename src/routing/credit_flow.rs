@@ -74,6 +74,7 @@ impl Router {
 
     /// A sender gave `returned` of its credit back without a delivery (more than it has: all), or answered a drain.
     pub fn sender_drained(&mut self, link_id: LinkId, returned: u32, now: Time) {
+        let link_id = self.active_sender(link_id);
         self.begin(now);
         self.watch.stir();
         let Some(link) = self.links.get_mut(link_id) else { return };

@@ -27,14 +27,15 @@ impl Router {
     /// The last delivery that came on a sender's link, if it is here and came as `wire`: one that still arrives always is.
     pub fn last_arrived_as(&self, link: LinkId, wire: WireDelivery) -> Option<DeliveryId> {
         let last = self.links.get(link)?.sender()?.deliveries.tail;
-        (last != NONE && self.deliveries[last].in_wire == wire).then(|| self.deliveries.id(last))
+        let found = (last != NONE && self.deliveries[last].in_wire == wire).then(|| self.deliveries.id(last));
+        found.or_else(|| self.last_arrived_as(self.twin_of(link)?, wire))
     }
 
     /// All that came on a sender's link and is here.
     pub fn arrived(&self, link: LinkId) -> impl Iterator<Item = (WireDelivery, DeliveryId)> + '_ {
-        let list = self.links.get(link).and_then(|link| link.sender()).map(|sender| &sender.deliveries);
-        let slots = list.map(|list| self.deliveries.list(By::Sender, list));
-        slots.into_iter().flatten().map(|slot| (self.deliveries[slot].in_wire, self.deliveries.id(slot)))
+        let senders = [Some(link), self.twin_of(link)].into_iter().filter_map(|link| self.links.get(link?)?.sender());
+        let slots = senders.flat_map(|sender| self.deliveries.list(By::Sender, &sender.deliveries));
+        slots.map(|slot| (self.deliveries[slot].in_wire, self.deliveries.id(slot)))
     }
 
     /// Whether a delivery is here.

@@ -63,6 +63,8 @@ pub struct Sender {
     pub activity: Activity,
     /// In the list of anonymous senders whose credit is to be looked at.
     pub dirty: bool,
+    /// It stands in for another sender at the fallback address.
+    pub is_twin: bool,
     /// Detached.
     pub ended: bool,
 }
@@ -114,6 +116,7 @@ impl Sender {
             charging: Charging::Never,
             activity: Activity::default(),
             dirty: false,
+            is_twin: false,
             ended: false,
         }
     }

@@ -27,7 +27,7 @@ impl Router {
         self.begin(now);
         // Senders first, so that no consumer's end makes an outcome for a sender that goes with it.
         for link_id in self.connections.links(connection).to_vec() {
-            if self.links.get(link_id).is_some_and(|link| link.sender().is_some()) {
+            if self.links.get(link_id).is_some_and(|link| link.sender().is_some() && !link.is_twin()) {
                 self.end_link(link_id);
             }
         }
@@ -48,6 +48,7 @@ impl Router {
     }
 
     pub(super) fn end_link(&mut self, link_id: LinkId) {
+        self.unbind(link_id);
         let Some(link) = self.links.get_mut(link_id) else { return };
         let (connection, position, session) = (link.port.connection, link.connection_position, link.session_slot);
         let moved = self.connections.detach(connection, position, session);

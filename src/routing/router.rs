@@ -96,6 +96,7 @@ pub struct Router {
     pub(super) payer: Option<ConnectionId>,
     pub(super) packer: Packer,
     pub(super) backlogs: Backlogs,
+    pub(super) brokers: super::broker::Brokers,
     pub(super) network: super::network::Network,
     pub(super) totals: Counters,
     /// Times to settle, of all addresses.
@@ -148,6 +149,7 @@ impl Router {
             packer: Packer::new(Pool::counted(limits::CHUNK_BYTES, PACKER_CHUNKS_KEPT, settings.memory.clone())),
             deliveries: Deliveries::new(settings.memory.clone()),
             backlogs: Backlogs::new(&settings),
+            brokers: Default::default(),
             settings,
             addresses: Arena::new(),
             links: Arena::new(),

@@ -134,6 +134,18 @@ impl AddressRow {
 }
 
 impl LinkRow {
+    /// Adds the figures of the sender's twin at the fallback address.
+    fn with_twin(mut self, twin: LinkRow) -> LinkRow {
+        self.counters.add(&twin.counters);
+        self.undelivered += twin.undelivered;
+        self.unsettled += twin.unsettled;
+        self.settle_rate += twin.settle_rate;
+        self.credit_available += twin.credit_available;
+        self.zero_credit_seconds = self.zero_credit_seconds.min(twin.zero_credit_seconds);
+        self.credit_window = self.credit_window.zip(twin.credit_window).map(|(own, twin)| own + twin);
+        self
+    }
+
     /// It has had no credit for long.
     pub fn is_blocked(&self) -> bool {
         u64::from(self.zero_credit_seconds) >= BLOCKED.as_secs()
@@ -187,9 +199,11 @@ impl Router {
     pub fn link_rows(&mut self, from: u32, slots: u32, now: Time) -> (Vec<LinkRow>, Option<u32>) {
         self.begin(now);
         let (page, next) = self.links.page(from, slots);
-        let shown = page.filter(|(_, link)| !link.is_own());
+        let shown = page.filter(|(_, link)| !link.is_own() && !link.is_twin());
         let rows = shown.filter_map(|(id, link)| {
-            Some(LinkRow { port: link.attached_port(), ..LinkRow::new(id, &self.link_view(id)?) })
+            let row = LinkRow { port: link.attached_port(), ..LinkRow::new(id, &self.link_view(id)?) };
+            let twin = self.twin_of(id).and_then(|twin| Some(LinkRow::new(twin, &self.link_view(twin)?)));
+            Some(twin.into_iter().fold(row, LinkRow::with_twin))
         });
         (rows.collect(), next)
     }

@@ -6,6 +6,7 @@
 //! number, none included. At each level the exact token is tried first, then `*`, then `#`, depth first with
 //! backtracking; the first rule that is reached wins.
 
+use crate::routing::broker::Phases;
 use crate::routing::settings::{AddressAttributes, AddressMatch, AddressRule};
 use slab::Slab;
 use std::collections::{HashMap, HashSet};
@@ -68,6 +69,10 @@ impl Node {
 pub struct AddressRules {
     nodes: Slab<Node>,
     rules: Slab<AddressRule>,
+    /// By rule, where they differ from the default.
+    phases: HashMap<u32, Phases>,
+    /// Whether any rule has ever had an ingress phase other than 0.
+    has_ingress_phases: bool,
 }
 
 /// The first node of every tree.
@@ -77,7 +82,7 @@ impl Default for AddressRules {
     fn default() -> Self {
         let mut nodes = Slab::new();
         nodes.insert(Node::default());
-        AddressRules { nodes, rules: Slab::new() }
+        AddressRules { nodes, rules: Slab::new(), phases: HashMap::new(), has_ingress_phases: false }
     }
 }
 
@@ -179,7 +184,36 @@ impl AddressRules {
             self.nodes.remove(child);
             self.nodes[*parent].forget(token);
         }
+        self.phases.remove(&rule);
         Some(self.rules.remove(rule as usize))
+    }
+
+    /// Sets the phases of an existing rule. Returns `None` if there is no such rule or a phase is above 9.
+    pub fn set_phases(&mut self, matches: &AddressMatch, phases: Phases) -> Option<()> {
+        let node = normal_form(matches).ok()?.iter().try_fold(ROOT, |at, token| self.nodes[at].next(token))?;
+        let rule = self.nodes[node].rule.filter(|_| phases.ingress.max(phases.egress) <= 9)?;
+        self.has_ingress_phases |= phases.ingress > 0;
+        match phases == Phases::default() {
+            true => self.phases.remove(&rule),
+            false => self.phases.insert(rule, phases),
+        };
+        Some(())
+    }
+
+    /// Returns the phases of the rule that matches best.
+    pub(super) fn phases(&self, address: &str) -> Phases {
+        let rule = if self.phases.is_empty() { None } else { self.find_index(address) };
+        rule.and_then(|rule| self.phases.get(&rule).copied()).unwrap_or_default()
+    }
+
+    #[inline]
+    pub(super) fn has_phases(&self) -> bool {
+        !self.phases.is_empty()
+    }
+
+    #[inline]
+    pub(super) fn has_ingress_phases(&self) -> bool {
+        self.has_ingress_phases
     }
 
     pub fn rules(&self) -> impl Iterator<Item = &AddressRule> {
@@ -201,13 +235,16 @@ impl AddressRules {
 
     /// The rule that matches best.
     pub fn find_rule(&self, address: &str) -> Option<&AddressRule> {
+        self.rules.get(self.find_index(address)? as usize)
+    }
+
+    fn find_index(&self, address: &str) -> Option<u32> {
         if self.rules.is_empty() {
             return None;
         }
         // One more than the deepest rule has, so that a longer address isn't taken for one that ends there.
         let list: Vec<&str> = tokens(address).take(TOKENS_MAX + 1).collect();
-        let rule = self.search(ROOT as u32, &list, 0, &mut HashSet::new())?;
-        self.rules.get(rule as usize)
+        self.search(ROOT as u32, &list, 0, &mut HashSet::new())
     }
 
     /// `failed`: places behind a `#` that were tried in vain. Each is tried once, so the work is bounded by the

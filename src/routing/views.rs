@@ -32,7 +32,7 @@ impl Router {
 
     /// Attached links of peers.
     pub fn peer_links_len(&self) -> usize {
-        self.connections.links_len() - self.network.hops_len()
+        self.connections.links_len() - self.network.hops_len() - self.brokers.twins_len()
     }
 
     pub fn link_view(&self, id: LinkId) -> Option<LinkView<'_>> {

@@ -112,8 +112,6 @@ const MODULES: Kind = Choice(&[
     "DEFAULT",
 ]);
 
-const WAYPOINTS: &str = "waypoints and phases";
-
 /// Attributes that every entity has.
 pub const EVERY_ENTITY: &[Attribute] = &[
     unset("name", Text, "Unique name; defaults to the identity").unique(),
@@ -345,13 +343,11 @@ const ADDRESS: &[Attribute] = &[
     unset("prefix", Text, "Addresses that begin with these tokens"),
     unset("pattern", Text, "Address pattern: * matches one token, # zero or more"),
     attribute("distribution", DISTRIBUTION, "balanced", "How consumers are chosen"),
-    attribute("waypoint", Boolean, "no", "Messages go through a broker's queue on their way")
-        .without(WAYPOINTS, "messages go straight on"),
-    unset("ingressPhase", PHASE, "Phase in which producers' messages come in").without(WAYPOINTS, "the phase is 0"),
-    unset("egressPhase", PHASE, "Phase in which consumers take messages").without(WAYPOINTS, "the phase is 0"),
+    attribute("waypoint", Boolean, "no", "Messages go through a broker's queue on their way"),
+    unset("ingressPhase", PHASE, "Phase in which producers' messages come in"),
+    unset("egressPhase", PHASE, "Phase in which consumers take messages"),
     unset("priority", PHASE, "Priority of its messages on links between routers"),
-    attribute("enableFallback", Boolean, "no", "Messages without a consumer go to a fallback")
-        .without("fallback", "there is no fallback"),
+    attribute("enableFallback", Boolean, "no", "Messages without a consumer go to a fallback"),
     unset("flowControl", FLOW_CONTROL, "Overrides the router's flowControl"),
     unset("creditSlack", CREDIT_SLACK, "Overrides the router's creditSlack"),
     unset("alertCountUp", Quantity(1000), "Raise an alert when the depth reaches this many messages"),
@@ -530,8 +526,7 @@ pub const ENTITIES: &[Entity] = &[
     entity("linkRoute", &[Create, Delete], LINK_ROUTE, "Addresses whose links are routed to a container")
         .of_type("router.config.linkRoute"),
     entity("autoLink", &[Create, Delete], AUTO_LINK, "A link that the router attaches to a container by itself")
-        .of_type("router.config.autoLink")
-        .unserved("autolinks", "the link isn't attached"),
+        .of_type("router.config.autoLink"),
     entity("exchange", &[Create, Delete], EXCHANGE, "An address whose messages go on by their subject")
         .of_type("router.config.exchange")
         .unserved("exchanges", "it is left out"),

@@ -8,8 +8,6 @@ use crate::link::{Direction, Terminus};
 use crate::outcome::Fault;
 use crate::policy::{AddressBuffer, Denied, LinkRequest};
 use crate::time::Time;
-use crate::wire::terminus::{Source, Target};
-use crate::wire::Symbols;
 use std::collections::BTreeSet;
 
 /// The links that count against `maxSenders` and `maxReceivers`, wherever their addresses are.
@@ -42,7 +40,7 @@ impl Dispatch {
             Direction::Incoming => (&mut peer.guard.links.senders, Denied::Sender, "sender", "maxSenders"),
             Direction::Outgoing => (&mut peer.guard.links.receivers, Denied::Receiver, "receiver", "maxReceivers"),
         };
-        let capabilities = capabilities(attach, direction).unwrap_or_default();
+        let capabilities = crate::dispatch::binding::capabilities(attach).unwrap_or_default();
         let request = LinkRequest {
             direction,
             terminus: &attach.terminus,
@@ -67,12 +65,4 @@ impl Dispatch {
         self.deny(id, denied, format_args!("Attach {role} link '{address:.255}'"), setting, now);
         false
     }
-}
-
-/// Returns the capabilities of the terminus at the router's end.
-fn capabilities(attach: &RemoteAttach, direction: Direction) -> Option<Symbols<'_>> {
-    Some(match direction {
-        Direction::Incoming => Target::decode(attach.target_encoded.as_ref()?).ok()?.capabilities,
-        Direction::Outgoing => Source::decode(attach.source_encoded.as_ref()?).ok()?.capabilities,
-    })
 }

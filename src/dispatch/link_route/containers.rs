@@ -75,11 +75,16 @@ impl Dispatch {
     /// Call it when any connection has opened.
     pub(in crate::dispatch) fn container_opened(&mut self, id: ConnectionId) {
         let peer = find(&mut self.peers, id).filter(|peer| peer.facts.profile.role == Role::RouteContainer);
-        self.notifications.extend(peer.and_then(|peer| peer.announce(self.shard)));
+        let announcement = peer.and_then(|peer| peer.announce(self.shard));
+        if let Some(Notification::Container(ContainerEvent::Opened(container))) = &announcement {
+            self.autolinks.container_opened(container.clone(), self.router.now());
+        }
+        self.notifications.extend(announcement);
     }
 
     /// Call it when any connection has closed.
     pub(in crate::dispatch) fn container_closed(&mut self, id: ConnectionId) {
+        self.forget_autolinks(id);
         let peer = find(&mut self.peers, id).filter(|peer| peer.is_container);
         self.notifications.extend(peer.map(|peer| Notification::Container(ContainerEvent::Closed(peer.number))));
     }

@@ -33,15 +33,13 @@ pub(super) struct Consumer {
     credit: u32,
     pub(super) unsettled: u32,
     passed: u32,
-    /// The most that it adds to the address's capacity.
-    pub(super) window_max: u32,
     high_previous: u32,
     high_current: u32,
 }
 
 impl Consumer {
     pub(super) fn new(capacity: u32, remote: bool) -> Self {
-        Self { capacity, remote, window_max: CONSUMER_WINDOW_MAX, ..Self::default() }
+        Self { capacity, remote, ..Self::default() }
     }
 
     #[inline]
@@ -54,11 +52,6 @@ impl Consumer {
     }
 
     #[inline]
-    fn counted_room(&self) -> u32 {
-        self.room().min(self.window_max)
-    }
-
-    #[inline]
     pub(super) fn window(&self) -> u32 {
         self.room().saturating_add(self.unsettled).saturating_add(self.passed).min(CONSUMER_WINDOW_MAX)
     }
@@ -68,7 +61,7 @@ impl Consumer {
         if self.left {
             0
         } else {
-            self.high_previous.max(self.high_current).min(self.window_max)
+            self.high_previous.max(self.high_current)
         }
     }
 
@@ -159,10 +152,10 @@ impl Anycast {
             debug_assert!(slot == super::ConsumerSlot::NONE.0, "unknown consumer");
             return false;
         };
-        let (room, high, had_left) = (consumer.counted_room(), consumer.high(), consumer.left);
+        let (room, high, had_left) = (consumer.room(), consumer.high(), consumer.left);
         change(consumer);
         let (high_now, gone) = (consumer.high(), consumer.is_gone());
-        self.room = self.room - u64::from(room) + u64::from(consumer.counted_room());
+        self.room = self.room - u64::from(room) + u64::from(consumer.room());
         if high_now != high {
             let percent = self.slack_percent;
             let (slack, slack_now) = (consumer.slack_of(high, percent), consumer.slack_of(high_now, percent));
@@ -185,9 +178,9 @@ impl Anycast {
             return;
         };
         // Beyond the bound that a window counts to, the room stays the same.
-        let room = consumer.counted_room();
+        let room = consumer.room();
         consumer.assigned(count, settled);
-        self.room -= u64::from(room - consumer.counted_room());
+        self.room -= u64::from(room - consumer.room());
     }
 
     #[inline]
@@ -246,7 +239,7 @@ impl Anycast {
 
     pub(super) fn check_invariants(&self) {
         let all = || self.consumers.iter().map(|(_, one)| one);
-        assert_eq!(self.room, all().map(|one| u64::from(one.counted_room())).sum::<u64>());
+        assert_eq!(self.room, all().map(|one| u64::from(one.room())).sum::<u64>());
         assert_eq!(self.slack, all().map(|one| u64::from(one.slack(self.slack_percent))).sum::<u64>());
         let high = |remote| all().filter(|one| one.remote == remote).map(|one| u64::from(one.high())).sum::<u64>();
         assert_eq!((self.high_local, self.high_remote), (high(false), high(true)));

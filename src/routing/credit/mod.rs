@@ -217,6 +217,22 @@ impl AddressCredit {
         self.set_share();
     }
 
+    /// Another address takes over a sender's credit, which this returns.
+    pub(crate) fn suspend_sender(&mut self, sender: SenderSlot) -> u32 {
+        let unused = self.senders.suspend(sender.0);
+        self.set_share();
+        unused
+    }
+
+    /// Takes over a suspended sender with the credit that it has.
+    pub(crate) fn resume_sender(&mut self, sender: SenderSlot, capacity: u32, unused: u32, now: Time) {
+        self.senders.resume(sender.0, capacity, unused, now);
+        if unused > 0 {
+            self.senders.asks.push(if self.attached() > 0 { ask::REFRESH } else { ask::PENDING }, sender.0);
+        }
+        self.set_share();
+    }
+
     /// A delivery came in: it used one credit and waits.
     #[inline]
     pub fn arrived(&mut self, sender: SenderSlot, now: Time) {
@@ -466,11 +482,6 @@ impl AddressCredit {
     pub fn remote_window_changed(&mut self, consumer: ConsumerSlot, window: u32, now: Time) {
         let unsettled = self.consumer(consumer).map_or(0, |one| one.unsettled);
         self.consumer_flow(consumer, window.saturating_sub(unsettled), now);
-    }
-
-    /// Caps what a consumer adds to the capacity, whatever credit it gives.
-    pub(crate) fn limit_consumer_window(&mut self, consumer: ConsumerSlot, window_max: u32) {
-        self.update_consumer(consumer, |one| one.window_max = window_max);
     }
 
     /// How many senders other routers have, that share what the consumers can take.

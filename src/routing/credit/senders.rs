@@ -35,7 +35,7 @@ pub(super) mod ask {
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Sender {
-    /// The listener's `linkCapacity`. Zero for the slot of the anonymous senders and for a detached sender.
+    /// The listener's `linkCapacity`. Zero for the slot of the anonymous senders and for a detached or suspended sender.
     capacity: u32,
     /// Credit that was granted and has not been used.
     pub unused: u32,
@@ -165,16 +165,32 @@ impl Senders {
     }
 
     pub fn leave(&mut self, slot: u32) {
-        let Some(sender) = self.senders.get_mut(slot as usize).filter(|sender| sender.capacity > 0) else { return };
+        self.suspend(slot);
+        if let Some(sender) = self.senders.get_mut(slot as usize).filter(|_| slot > 0) {
+            sender.detached = true;
+            self.requeue(slot);
+        }
+    }
+
+    /// Stops granting credit to a sender. Returns the credit that it has.
+    pub fn suspend(&mut self, slot: u32) -> u32 {
+        let Some(sender) = self.senders.get_mut(slot as usize).filter(|sender| sender.capacity > 0) else { return 0 };
+        let unused = sender.unused;
         self.reserved -= u64::from(sender.take_credit(u32::MAX));
         self.usage -= u64::from(std::mem::take(&mut sender.usage));
         self.active -= u32::from(std::mem::take(&mut sender.active));
         self.attached -= 1;
-        (sender.capacity, sender.detached) = (0, true);
+        sender.capacity = 0;
         self.needs.remove(slot);
         self.asks.remove(slot);
         self.reviews.remove(slot);
-        self.requeue(slot);
+        unused
+    }
+
+    pub fn resume(&mut self, slot: u32, capacity: u32, unused: u32, now: Time) {
+        self.senders[slot as usize].capacity = capacity.max(1);
+        self.attached += 1;
+        self.grant(slot, unused, false, now);
     }
 
     #[inline]

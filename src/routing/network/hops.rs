@@ -157,6 +157,7 @@ impl Router {
         }
         self.resize_windows(id);
         self.release_undeliverable(id);
+        self.update_diversion(id);
     }
 
     fn find_or_add_hop(

@@ -293,6 +293,7 @@ impl Router {
             self.advertise(id);
             self.review_edge_links(id);
         }
+        self.update_diversion(id);
     }
 
     /// Sets the envelope of the deliveries that arrive on a link from now on.

@@ -69,7 +69,8 @@ def first_credit() -> None:
     """Prints the first credit of a sender to each of three addresses, whose consumers have credit 10."""
     client = connect()
     for address in ["plain", "multicast", "shared"]:
-        receiver = client.create_receiver(address, credit=10)
+        receiver = client.create_receiver(address)
+        receiver.flow(10)
         sender = client.create_sender(address)
         client.wait(lambda sender=sender: sender.credit > 1)
         print(sender.credit, end=" ")
