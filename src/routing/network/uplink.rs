@@ -79,7 +79,11 @@ impl Router {
     pub(crate) fn proxy_capability(&self, name: Name<'_>, direction: Direction) -> Option<String> {
         match (name.phase, direction) {
             (FALLBACK_PHASE, _) => Some("qd.fallback".to_owned()),
-            (0, _) => None,
+            (0, Direction::Incoming) if self.settings.rules.phases(name.rest).egress > 0 => {
+                Some("qd.waypoint.1".to_owned())
+            }
+            // No capability selects these; the interior's address rule does.
+            (0, _) | (9, Direction::Incoming) => None,
             (phase, Direction::Incoming) => Some(format!("qd.waypoint.{}", phase + 1)),
             (phase, Direction::Outgoing) => Some(format!("qd.waypoint.{phase}")),
         }

@@ -8,9 +8,9 @@ use crate::sim::world::World;
 
 /// Steps between two looks at all of the router's own counts: each costs as much as there is in the router.
 const STEPS: u64 = 61;
-/// A shard copies small payloads together in two places, each of which keeps the chunk that it is filling; and what
+/// A shard copies small payloads together in three places, each of which keeps the chunk that it is filling; and what
 /// it lent as output buffers is told to the account in steps of less than a chunk.
-const CHUNKS_AT_REST: usize = 3;
+const CHUNKS_AT_REST: usize = 4;
 
 #[derive(Default)]
 pub struct Remains {
