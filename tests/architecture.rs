@@ -194,7 +194,10 @@ fn rooms_use_only_what_the_table_allows() {
         }
         // A way around: up to the crate's root by `super`.
         let own = root().join("src").join(&source.room);
-        let is_own = |used: &str| own.join(used).exists() || own.join(format!("{used}.rs")).exists();
+        let is_own = |used: &str| {
+            let mut folders = source.path.ancestors().take_while(|folder| folder.starts_with(&own));
+            folders.any(|folder| folder.join(used).exists() || folder.join(format!("{used}.rs")).exists())
+        };
         for used in super_paths(&source.code).iter().filter(|used| !is_ok(used) && !is_own(used)) {
             findings.push(format!("{}: {} may not use {used}", source.path.display(), source.room));
         }
