@@ -153,6 +153,12 @@ impl Dispatch {
                 (std::str::from_utf8(to).ok()?, alike.take_while(|bytes| message::quick_to(bytes) == Some(to)).count())
             }
         };
+        // The general path reports a denial.
+        let mut qualified = crate::policy::AddressBuffer::new();
+        let to = match &find(&mut self.peers, id)?.facts.access {
+            Some(access) => access.destination(to, &mut qualified)?,
+            None => to,
+        };
         self.router.set_envelope(link, reader.envelope);
         Some(Group { count: 1 + others, address: self.router.destination(link, to), is_plain: are_absent_in(first) })
     }

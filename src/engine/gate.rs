@@ -40,7 +40,7 @@ pub(super) struct Gate {
     pub proof: ServerProof,
     pub max_sessions: Option<u32>,
     pub breaches: Breaches,
-    pub closes_on_oversize: bool,
+    closes_on_oversize: bool,
     /// The stream ended while pipelined input waited for the driver.
     has_ended: bool,
 }
@@ -147,6 +147,12 @@ impl Engine {
         let is_gated = self.gate.defers_mechanisms || self.gate.defers_open;
         self.gate.has_ended = is_gated && self.awaits_driver() && self.input.len() > 0;
         self.gate.has_ended
+    }
+
+    /// Returns whether the policy sets a link's message size, and not the listener or a routed link's container.
+    pub(super) fn has_policy_size(&self, link: LinkHandle) -> bool {
+        let limit = self.links.get(link).map(|link| link.max_message_size);
+        self.gate.closes_on_oversize && limit == Some(self.settings.max_message_size)
     }
 
     /// Rejects the delivery that exceeded the policy's message size, then closes its link and the connection.

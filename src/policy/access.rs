@@ -83,7 +83,9 @@ impl Access {
             Terminus::Node { address, dynamic } => (address.as_deref().map_or("", normalise), *dynamic),
             Terminus::Absent | Terminus::Coordinator => ("", false),
         };
-        require(self.is_checkable(address), "the form of the address")?;
+        // A link route would pass the address of a dynamic terminus on without the tenant's prefix.
+        let is_ambiguous = is_dynamic && !address.is_empty() && self.tenant.is_some();
+        require(self.is_checkable(address) && !is_ambiguous, "the form of the address")?;
         let Some(group) = self.group() else { return Ok(()) };
         require(!link.is_waypoint || group.allows_waypoint_links, "allowWaypointLinks")?;
         require(!link.is_fallback || group.allows_fallback_links, "allowFallbackLinks")?;

@@ -106,7 +106,15 @@ impl Router {
         }
 
         match (refused, link_address) {
-            (Some(outcome), _) => self.turn_away(slot, outcome),
+            (Some(outcome), _) => {
+                // A named link's credit is its address's, which returns it only for deliveries that it has counted.
+                if let Some((id, address)) = link_address.and_then(|id| Some((id, self.addresses.get_mut(id)?))) {
+                    self.deliveries[slot].address = id;
+                    address.counters.arrived(is_presettled);
+                    address.credit.arrived(credit_slot, self.now);
+                }
+                self.turn_away(slot, outcome)
+            }
             (None, Some(address)) => self.enter(slot, address, credit_slot),
             (None, None) => match self.resolve_or_divert(arrival.to, &envelope) {
                 Ok(id) => {

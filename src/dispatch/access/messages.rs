@@ -24,7 +24,7 @@ pub(in crate::dispatch) fn condition_of(description: &str) -> &'static str {
 }
 
 impl Dispatch {
-    /// Returns whether a whole batch may take a fast path. If not, each delivery must go through `transfer`.
+    /// Returns whether every `user-id` in a batch is allowed. If not, each delivery must go through `transfer`.
     #[inline]
     pub(in crate::dispatch) fn is_batch_allowed(
         &mut self,
@@ -34,8 +34,7 @@ impl Dispatch {
     ) -> bool {
         let Some(access) = find(&mut self.peers, id).and_then(|peer| peer.facts.access.as_ref()) else { return true };
         let is_own = |user, item| message::is_from(run.payload_bytes(item), true, user) == Ok(true);
-        !run.token.is_some_and(|link| self.router.is_anonymous(link))
-            && access.required_user_id().is_none_or(|user| items.iter().all(|item| is_own(user, item)))
+        access.required_user_id().is_none_or(|user| items.iter().all(|item| is_own(user, item)))
     }
 
     /// Returns the start of a message if it may go on. Otherwise rejects it, or holds it until its `user-id` has
