@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Client {
     ProtonPython,
+    /// The same program on a Proton built with Cyrus SASL. Debian's build has no SCRAM.
+    ProtonCyrus,
     ProtonCpp,
     /// Speaks AMQP with no SASL layer.
     ProtonC,
@@ -42,6 +44,11 @@ impl Client {
         match self {
             Client::ProtonPython => {
                 let mut command = Command::new("/usr/bin/python3");
+                command.arg(source("proton-python/client.py"));
+                command
+            }
+            Client::ProtonCyrus => {
+                let mut command = Command::new(proton_with_cyrus());
                 command.arg(source("proton-python/client.py"));
                 command
             }
@@ -95,6 +102,13 @@ fn compile(compiler: &str, source: &Path, name: &str, library: &str) -> PathBuf 
     run_to_end(&mut command, BUILD_LIMIT);
     std::fs::rename(half, &program).expect("the program gets its name");
     program
+}
+
+/// Builds Proton in a virtual environment and returns its interpreter.
+fn proton_with_cyrus() -> PathBuf {
+    let directory = built().join("proton-sasl");
+    run_to_end(Command::new(sources().join("proton-python/install-with-cyrus")).arg(&directory), BUILD_LIMIT);
+    directory.join("bin/python")
 }
 
 /// Installs rhea beside a copy of the client.

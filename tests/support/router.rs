@@ -91,7 +91,7 @@ impl Router {
         Router::start_all(listener, "", sections, arguments)
     }
 
-    fn start_all(listener: &str, router: &str, sections: &str, arguments: &[&str]) -> Router {
+    pub fn start_all(listener: &str, router: &str, sections: &str, arguments: &[&str]) -> Router {
         let port = free_port();
         let directory = std::env::temp_dir().join(format!("ringway-test-{}-{port}", std::process::id()));
         std::fs::create_dir_all(&directory).expect("a directory for the router");
