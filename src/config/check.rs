@@ -28,7 +28,10 @@ struct Given {
 
 /// Checks a section by the schema. None: no such entity here.
 pub(super) fn check(section: &Section, report: &mut Report) -> Option<Checked> {
-    let entity = match schema::entity(&section.name) {
+    // Line 0 is a management request, which may also create entities that a file cannot.
+    let created =
+        schema::find(&section.name).filter(|entity| section.line == 0 && entity.name == "connectionLinkRoute");
+    let entity = match created.map_or_else(|| schema::entity(&section.name), Ok) {
         Ok(entity) => entity,
         Err(text) => {
             report.error(section.line, text);

@@ -133,6 +133,8 @@ struct Peer {
     routed: Option<Box<link_route::RoutedLinks>>,
     /// The control thread knows it as a container.
     is_container: bool,
+    /// Its attaches that wait for an address lookup.
+    lookups: u32,
     /// Present on a connection that carries messages to another router.
     neighbor: Option<Box<network::Neighbor>>,
     edge: Option<Box<network::EdgeConnection>>,
@@ -203,6 +205,7 @@ impl Peer {
             message_tap: None,
             routed: None,
             is_container: false,
+            lookups: 0,
             neighbor: None,
             edge: None,
         }
@@ -741,6 +744,9 @@ impl Dispatch {
         if self.autolinks.poll_timeout().is_some_and(|at| at <= now) {
             self.attach_due_autolinks(now);
         }
+        if self.lookup_deadline().is_some_and(|at| at <= now) {
+            self.abandon_lookups(now);
+        }
         if !self.deferred.is_empty() && now > self.deferred_at {
             self.resume();
         }
@@ -789,6 +795,7 @@ impl Dispatch {
     pub fn next_timeout(&self) -> Option<Time> {
         let timeout = crate::time::earliest([
             self.router.poll_timeout(),
+            self.lookup_deadline(),
             self.autolinks.poll_timeout(),
             self.next_address_report(),
         ]);

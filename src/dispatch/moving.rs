@@ -76,12 +76,20 @@ impl Dispatch {
 
     /// A peer attaches a link: here, at its owner's, or where the connection then lives.
     pub(super) fn attach_asked(&mut self, id: ConnectionId, link: LinkHandle, attach: Box<RemoteAttach>, now: Time) {
-        if self.attach_router_link(id, link, &attach)
-            || self.attach_edge_link(id, link, &attach, now)
-            || self.route_link(id, link, &attach)
-        {
+        if self.attach_router_link(id, link, &attach) || self.attach_edge_link(id, link, &attach, now) {
             return;
         }
+        self.resolve_attach(id, link, attach, self.router.uplink(), now);
+    }
+
+    /// Attaches a message-routed link.
+    pub(super) fn attach_by_address(
+        &mut self,
+        id: ConnectionId,
+        link: LinkHandle,
+        attach: Box<RemoteAttach>,
+        now: Time,
+    ) {
         self.decline_source_options(id, link, &attach, now);
         let Some(owner) = self.owner_of(&attach.terminus) else { return self.attached(id, link, &attach, now) };
         let Some(peer) = find(&mut self.peers, id) else { return };
@@ -105,6 +113,7 @@ impl Dispatch {
             direction == Direction::Outgoing || !router.is_anonymous(token) || router.is_idle(token)
         };
         peer.away.is_none()
+            && peer.lookups == 0
             && peer.held.is_empty()
             && peer.engine.is_movable()
             && peer.engine.accepted_links().all(is_idle)
@@ -198,7 +207,7 @@ impl Dispatch {
         if self.stopped {
             self.close(id);
         } else {
-            self.attach_asked(id, link, attach, now);
+            self.attach_by_address(id, link, attach, now);
         }
         self.apply_outputs();
         self.engine(id);

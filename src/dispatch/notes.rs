@@ -50,6 +50,8 @@ impl Dispatch {
 
     fn handle_message(&mut self, from: ShardId, message: Message, bytes: &mut Bytes<'_>, now: Time) {
         match message {
+            Message::LookupRequest(request) => self.request_lookup(request, now),
+            Message::LookupAnswer(ticket, answer) => self.answer_lookup(ticket, answer, now),
             Message::OnwardAttach(attach) => self.attach_onward(&attach),
             Message::LinkPair { to, signal, bytes: count } => {
                 let payload = if count == 0 { Payload::new() } else { self.packer.pack(bytes.take(count)).into() };

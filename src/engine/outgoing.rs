@@ -377,7 +377,7 @@ impl Engine {
             is_stream: false,
             settlement: None,
         };
-        if self.is_too_large(link, &sending) {
+        if self.is_too_large(link, &sending) || complete && self.is_empty_relay(link, &sending) {
             sending.refuse();
             self.keep_sending(link, channel, Box::new(sending), Pause::Finished);
             return Sent::Partly;
@@ -399,7 +399,7 @@ impl Engine {
     pub fn send_more(&mut self, link: LinkHandle, delivery: DeliveryId, complete: bool, payload: Payload) -> Sent {
         let Some((channel, mut sending)) = self.take_sending(link, delivery) else { return Sent::Partly };
         sending.size += payload.len() as u64;
-        if !sending.refused && self.is_too_large(link, &sending) {
+        if !sending.refused && (self.is_too_large(link, &sending) || complete && self.is_empty_relay(link, &sending)) {
             sending.refuse();
         }
         if sending.refused {
@@ -456,6 +456,11 @@ impl Engine {
 
     fn is_too_large(&self, link: LinkHandle, sending: &Sending) -> bool {
         self.links.get(link).is_some_and(|state| sending.size > state.max_message_size)
+    }
+
+    /// An empty delivery is not relayed: it is no message, and could make a broker drop a connection that clients share.
+    fn is_empty_relay(&self, link: LinkHandle, sending: &Sending) -> bool {
+        sending.size == 0 && self.links.get(link).is_some_and(|state| state.relay.is_some())
     }
 
     fn take_sending(&mut self, link: LinkHandle, delivery: DeliveryId) -> Option<(u16, Box<Sending>)> {

@@ -200,7 +200,7 @@ impl Engine {
         while count < credit && has_room(session, &self.output, bounds) {
             let Some((transfer, start, end)) = first_transfer(&bytes[at..]) else { break };
             let payload = &bytes[at + start..at + end];
-            if payload.len() > payload_max {
+            if !(1..=payload_max).contains(&payload.len()) {
                 break;
             }
             let delivery = token(transfer.delivery_id.unwrap_or_default());

@@ -124,7 +124,14 @@ impl Agent {
         let kind = self.schema.get(kind);
         let aliases = kind.shows_aliases();
         let names = kind.attributes.iter().flat_map(|one| [Some(one.name), one.alias.filter(|_| aliases)]);
-        names.flatten().collect()
+        let mut names: Vec<_> = names.flatten().collect();
+        if aliases {
+            // Scripts written for qdrouterd read these columns by position.
+            names.sort_by_key(|name| {
+                ["name", "identity", "type"].iter().position(|first| first == name).unwrap_or(usize::MAX)
+            });
+        }
+        names
     }
 
     /// What a request comes to.
@@ -268,13 +275,15 @@ impl Agent {
                 None => self.store.by_name(None, name),
             }),
             (None, None) => {
-                let of = kind.map(|kind| format!("{}: ", self.schema.get(kind).long)).unwrap_or_default();
-                return Err(refuse(Status::BadRequest, format!("{of}No name or identity provided")));
+                let of = kind.map(|kind| format!(" for {}", self.schema.get(kind).long)).unwrap_or_default();
+                return Err(refuse(Status::BadRequest, format!("No name or identity provided{of}")));
             }
         };
         let Some(entity) = found else {
             let (key, value) = if identity.is_some() { ("identity", identity) } else { ("name", name) };
-            let text = format!("No entity with {key}={}", value.unwrap_or_default());
+            let status =
+                if kind.is_some_and(|kind| self.schema.get(kind).shows_aliases()) { "Not Found: " } else { "" };
+            let text = format!("{status}No entity with {key}={}", value.unwrap_or_default());
             return Err(refuse(Status::NotFound, text));
         };
         if identity.is_some() && name.is_some_and(|name| entity.name.as_deref() != Some(name)) {

@@ -69,7 +69,8 @@ pub fn accept(
         if !may(attribute) {
             return Err(refuse(Status::BadRequest, format!("Cannot {verb} attribute '{name}' in {operation}")));
         }
-        let Some(value) = attribute.accept(value) else {
+        let needs_text = entity_type.short.ends_with(".linkRoute") && matches!(attribute.name, "prefix" | "pattern");
+        let Some(value) = attribute.accept(value).filter(|_| !needs_text || value.as_text().is_some()) else {
             return Err(refuse(Status::BadRequest, format!("Invalid value for '{name}' of '{}'", entity_type.long)));
         };
         if attributes.insert(attribute.name.to_owned(), value).is_some() {

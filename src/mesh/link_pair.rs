@@ -88,3 +88,19 @@ pub(crate) enum Signal {
         bytes: usize,
     },
 }
+
+/// Asks the uplink's shard whether the interior link-routes an address.
+#[derive(Debug)]
+pub(crate) struct LookupRequest {
+    /// The low 16 bits are the shard that asks.
+    pub ticket: u64,
+    pub address: String,
+    pub direction: Direction,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum LookupAnswer {
+    NotRouted,
+    Unreachable,
+    Routed,
+}

@@ -13,6 +13,9 @@ pub(crate) enum Message {
         attaching: Box<super::parcel::Attaching>,
         binding: crate::routing::Binding,
     },
+    LookupRequest(super::link_pair::LookupRequest),
+    /// With the request's ticket.
+    LookupAnswer(u64, super::link_pair::LookupAnswer),
     OnwardAttach(Box<super::link_pair::OnwardAttach>),
     /// For one half of a routed link, with `bytes` of payload.
     LinkPair {

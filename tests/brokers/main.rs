@@ -2,3 +2,9 @@
 
 #[path = "../support/mod.rs"]
 mod support;
+
+#[allow(dead_code, unused_imports)]
+#[path = "../network/harness/mod.rs"]
+mod harness;
+
+mod link_routes;

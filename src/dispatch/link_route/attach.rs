@@ -15,6 +15,7 @@ use crate::network::{AddressChange, AddressDelta, DistributionHint, NeighborConn
 use crate::outcome::Fault;
 use crate::payload::Payload;
 use crate::routing::normalise;
+use crate::time::Time;
 use crate::wire::encode;
 use crate::wire::value::{code, Map, Value};
 
@@ -86,7 +87,7 @@ fn replace_prefix(address: &str, delete: &str, add: &str) -> String {
 }
 
 /// The router's own nodes stay reachable under a route for `#`.
-fn is_routable(address: &str) -> bool {
+pub(super) fn is_routable(address: &str) -> bool {
     let is_internal = ["_local/", "_topo/", "_edge/", "_$"].iter().any(|prefix| address.starts_with(prefix));
     !is_internal
         && !["", "$management", crate::routing::EVENTS_ADDRESS].contains(&address)
@@ -105,6 +106,7 @@ impl Dispatch {
             (true, false) => AddressChange::Removed,
             _ => return,
         };
+        self.update_route_proxy(&update.key);
         if self.shard == ShardId(0) && self.router.mode() == Mode::Interior {
             self.notify(Notification::Network(NetworkEvent::LocalAddresses(vec![AddressDelta {
                 key: update.key.clone(),
@@ -136,35 +138,45 @@ impl Dispatch {
         is_routable(normalise(&address)).then_some(address)
     }
 
-    /// Routes or refuses an attach that belongs to a link route. Returns `false` if it is for message routing.
-    pub(in crate::dispatch) fn route_link(
+    /// Routes an attach that belongs to a link route, and hands any other to message routing. An edge asks the
+    /// interior behind `uplink` about addresses that it has no container for.
+    pub(in crate::dispatch) fn resolve_attach(
         &mut self,
         id: ConnectionId,
         link: LinkHandle,
-        attach: &RemoteAttach,
-    ) -> bool {
-        let (Some(address), Some(direction)) = (self.routed_address(id, link, attach), attach.direction) else {
-            return false;
-        };
-        let Some(profile) = find(&mut self.peers, id).map(|peer| peer.facts.profile.clone()) else { return false };
-        let excluded = profile.is_router().then_some(NeighborConnection { shard: self.shard, id });
-        let needs_route =
-            profile.role == Role::InterRouter || matches!(attach.terminus, Terminus::Node { dynamic: true, .. });
-        match self.link_routes.table.lookup(normalise(&address), direction, excluded, 1) {
-            Lookup::Found(outlet) => self.forward_attach(id, link, attach, &address, outlet),
-            Lookup::NotRouted if !needs_route => return false,
-            _ => self.refuse_unrouted(id, link, attach),
+        attach: Box<RemoteAttach>,
+        uplink: Option<NeighborConnection>,
+        now: Time,
+    ) {
+        if self.attach_lookup_server(id, link, &attach) {
+            return;
         }
-        true
+        let (Some(address), Some(direction)) = (self.routed_address(id, link, &attach), attach.direction) else {
+            return self.attach_by_address(id, link, attach, now);
+        };
+        let Some(profile) = find(&mut self.peers, id).map(|peer| &peer.facts.profile) else { return };
+        let from_router = profile.is_router().then_some(NeighborConnection { shard: self.shard, id });
+        let from_interior =
+            profile.role == Role::InterRouter || profile.is_router() && self.router.mode() == Mode::Edge;
+        let needs_route = from_interior || matches!(attach.terminus, Terminus::Node { dynamic: true, .. });
+        match (self.link_routes.table.lookup(normalise(&address), direction, from_router, 1), uplink) {
+            (Lookup::Found(outlet), _) => self.forward_attach(id, link, &attach, &address, outlet),
+            (_, Some(uplink)) if !from_interior => {
+                self.look_up(uplink.shard, Port { connection: id, link }, attach, address, now)
+            }
+            (Lookup::NotRouted, _) if !needs_route => self.attach_by_address(id, link, attach, now),
+            _ => self.refuse_unrouted(id, link, &attach),
+        }
     }
 
     pub(super) fn refuse_unrouted(&mut self, id: ConnectionId, link: LinkHandle, attach: &RemoteAttach) {
         self.refuse_routed(id, link, attach, &Fault::link(NO_ROUTE, NO_ROUTE_TEXT));
     }
 
-    fn refuse_routed(&mut self, id: ConnectionId, link: LinkHandle, attach: &RemoteAttach, fault: &Fault) {
+    pub(super) fn refuse_routed(&mut self, id: ConnectionId, link: LinkHandle, attach: &RemoteAttach, fault: &Fault) {
         let (Some(engine), Some(direction)) = (self.engine(id), attach.direction) else { return };
         engine.refuse_link(link, fault);
+        self.link_forgotten(id, link);
         let (connection, name, address) = (self.number(id), attach.name.clone(), address_of(&attach.terminus));
         self.report(Report::LinkRefused { connection, name, address, direction, condition: fault.condition });
     }
@@ -247,6 +259,7 @@ impl Dispatch {
             connection: id,
             link,
             origin,
+            address: address.clone(),
             other: None,
             renaming: None,
             is_onward: false,

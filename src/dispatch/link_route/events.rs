@@ -18,6 +18,7 @@ impl Dispatch {
     pub(in crate::dispatch) fn routed_run(&mut self, id: ConnectionId, run: &Run, now: Time) -> u64 {
         let mut cost = 1 + (self.runs.arrived.len() + self.runs.settled.len()) as u64;
         match run {
+            _ if self.service_run(id, run, now).is_some() => {}
             Run::Arrived(arrivals) => match arrivals.token.and_then(half_of) {
                 Some(half) => self.relay_arrivals(half, arrivals, now),
                 None => return self.pass_run(id, run, now),
@@ -70,6 +71,7 @@ impl Dispatch {
             (None, Event::Unsent { delivery }) if slot_of(delivery.index).is_some() => {
                 self.relay_outcomes(delivery, 1, Some(State::RELEASED), true);
             }
+            (None, event) if self.service_event(id, &event, now).is_some() => {}
             (None, event) => {
                 if let Event::SessionFull { session } = event {
                     self.lend_routed_bytes(id, session);
@@ -108,8 +110,11 @@ impl Dispatch {
             Event::Credit { delivery_count, limit, drain, .. } => self.relay_flow(half, delivery_count, limit, drain),
             Event::PayloadSent { bytes, complete, .. } => self.routed_payload_sent(half, bytes, complete),
             Event::Refused { delivery, .. } => {
-                let state =
-                    rejected("amqp:link:message-size-exceeded", "the message exceeds the receiver's max-message-size");
+                let state = if self.is_sending_nothing(half) {
+                    rejected("amqp:decode-error", "the delivery is empty")
+                } else {
+                    rejected("amqp:link:message-size-exceeded", "the message exceeds the receiver's max-message-size")
+                };
                 self.relay_outcomes(delivery, 1, Some(state), true);
             }
             _ => {}

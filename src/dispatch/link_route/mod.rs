@@ -12,6 +12,7 @@
 
 mod attach;
 mod containers;
+mod edge;
 mod events;
 mod inbound;
 mod outbound;
@@ -28,13 +29,13 @@ pub(crate) use table::{route_key, RouteUpdate};
 use super::{find, writing, Dispatch};
 use crate::arena::Arena;
 use crate::engine::{DetachFields, Engine, RelayedLink};
-use crate::ids::{ConnectionId, DeliveryId, LinkId, ShardId};
+use crate::ids::{ConnectionId, DeliveryId, LinkHandle, LinkId, ShardId};
 use crate::link::Role;
 use crate::mesh::link_pair::{HalfId, Origin, Signal};
 use crate::mesh::Message;
 use crate::payload::Payload;
 use crate::routing::Counters;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Marks the engine tokens of routed links and their deliveries. The bits below it are the half's slot.
 const ROUTED: u32 = 1 << 30;
@@ -49,6 +50,9 @@ pub(super) struct LinkRoutes {
     totals: Counters,
     traffic: super::details::Traffic,
     route_count: u64,
+    lookups: edge::Lookups,
+    /// On the shard of an edge's active uplink.
+    client: Option<edge::Client>,
     /// `allowResumableLinkRoute` is off.
     refuses_resumable: bool,
     /// The other shard that the current event sent a signal to.
@@ -59,6 +63,7 @@ pub(super) struct LinkRoutes {
 #[derive(Default)]
 pub(super) struct RoutedLinks {
     sessions: sessions::SessionPool,
+    services: BTreeMap<LinkHandle, edge::ServiceLink>,
     /// Outbound halves that may hold unsent transactional deliveries.
     transactional: BTreeSet<LinkId>,
 }
@@ -66,6 +71,7 @@ pub(super) struct RoutedLinks {
 struct Half {
     connection: ConnectionId,
     link: RelayedLink,
+    address: Option<String>,
     origin: Origin,
     /// Unknown to the first half until `Signal::Paired`.
     other: Option<HalfId>,
@@ -114,6 +120,11 @@ impl Dispatch {
     /// Sets `router.allowResumableLinkRoute`.
     pub(crate) fn allow_resumable_link_routes(&mut self, allow: bool) {
         self.link_routes.refuses_resumable = !allow;
+    }
+
+    #[cfg(feature = "sim")]
+    pub(crate) fn routed_halves(&self) -> usize {
+        self.link_routes.halves.len()
     }
 
     /// A half whose link has not ended, with its engine ready for writing.

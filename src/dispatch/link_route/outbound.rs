@@ -268,6 +268,11 @@ impl Dispatch {
         }
     }
 
+    /// Whether the delivery that occupies the link has no bytes.
+    pub(super) fn is_sending_nothing(&mut self, id: LinkId) -> bool {
+        self.outbound(id).is_some_and(|outbound| outbound.sending == Some(0))
+    }
+
     pub(super) fn routed_payload_sent(&mut self, id: LinkId, bytes: usize, complete: bool) {
         if let Some(outbound) = self.outbound(id) {
             outbound.sent(bytes, complete);

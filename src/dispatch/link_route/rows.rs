@@ -27,6 +27,7 @@ impl Dispatch {
             Side::Inbound(_) => (engine.link_credit(row.port.link), 0),
             Side::Outbound(outbound) => (engine.send_credit(row.port.link), outbound.queued()),
         };
+        row.address = half.address.as_ref().map(|address| format!("M0{address}"));
         (row.credit_window, row.zero_credit_seconds) = (None, 0);
     }
 

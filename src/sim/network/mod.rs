@@ -5,10 +5,12 @@
 mod client;
 mod faults;
 mod node;
+mod routed_links;
 mod socket;
 
 pub use client::{Client, Receipt, Receiver, Sender};
 pub use faults::run;
+pub use routed_links::run_link_routes;
 
 use super::random::Random;
 use crate::dispatch::Profile;

@@ -2,6 +2,7 @@
 
 use super::socket::Socket;
 use crate::arena::Arena;
+use crate::dispatch::link_route::{ContainerEvent, LinkRoute, Registry, Selector};
 use crate::dispatch::{Dispatch, Notification, Profile};
 use crate::engine;
 use crate::ids::{ConnectionId, ShardId};
@@ -62,6 +63,7 @@ pub(super) struct Node {
     settings: RouterSettings,
     shards: Vec<Shard>,
     topology: Topology,
+    link_routes: Registry,
     random: Random,
     pub observer: fn(bool),
 }
@@ -87,7 +89,28 @@ impl Node {
             }
         };
         let topology = Topology::new(Settings::new(&settings.router_id, now.0), now);
-        Node { shards: (0..shards).map(shard).collect(), settings, topology, random, observer: |_| {} }
+        Node {
+            shards: (0..shards).map(shard).collect(),
+            settings,
+            topology,
+            random,
+            link_routes: Registry::default(),
+            observer: |_| {},
+        }
+    }
+
+    /// Routes a prefix to a container, in both directions.
+    pub fn add_link_routes(&mut self, prefix: &str, container_id: &str) {
+        for (number, class) in [(0, 'C'), (1, 'D')] {
+            let (key, selector) =
+                (format!("{class}{prefix}").into(), Some(Selector::ContainerId(container_id.to_owned())));
+            let (label, add_prefix, delete_prefix) = Default::default();
+            self.link_routes.add_route(number, LinkRoute { label, key, selector, add_prefix, delete_prefix });
+        }
+    }
+
+    pub fn routed_links(&self) -> usize {
+        self.shards.iter().map(|shard| shard.dispatch.routed_halves()).sum()
     }
 
     pub fn routes(&self) -> &RouteTable {
@@ -144,6 +167,12 @@ impl Node {
                 None => self.shards.iter_mut().for_each(|shard| shard.updates.push_back(update.clone())),
             }
         }
+        while let Some(update) = self.link_routes.poll_update() {
+            for shard in &mut self.shards {
+                shard.dispatch.update_link_route(&update);
+                shard.has_work = true;
+            }
+        }
         while self.topology.poll_log().is_some() {}
     }
 
@@ -177,8 +206,13 @@ impl Node {
         shard.write(now);
         while shard.dispatch.poll_report().is_some() {}
         shard.dispatch.flush_notifications(|notification| {
-            if let Notification::Network(event) = notification {
-                self.topology.handle_event(event, now);
+            match notification {
+                Notification::Network(event) => self.topology.handle_event(event, now),
+                Notification::Container(ContainerEvent::Opened(container)) => self.link_routes.add_container(container),
+                Notification::Container(ContainerEvent::Closed(number)) => {
+                    drop(self.link_routes.remove_container(number))
+                }
+                _ => {}
             }
             Ok(())
         });

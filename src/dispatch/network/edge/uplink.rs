@@ -63,6 +63,7 @@ impl Dispatch {
     /// Called on every shard when an uplink becomes active or is lost.
     pub(super) fn uplink_changed(&mut self, uplink: Option<NeighborConnection>, now: Time) {
         self.router.set_uplink(uplink, now);
+        self.set_link_route_uplink(uplink, now);
     }
 
     /// Activates the oldest standby connection, unless an uplink is active.
