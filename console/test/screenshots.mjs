@@ -69,9 +69,11 @@ await sleep(15_000);
 isStalled = true;
 await capture("3");
 run(
-  `load --quiet --bus 127.0.0.1:${east} --pairs 10 --links 1000 --addresses 10000 --rate 1000 --duration 300`,
+  `load --quiet --bus 127.0.0.1:${east} --pairs 10 --links 1000 --addresses 10000 --rate 5000 --duration 300`,
 ).stderr.pipe(process.stderr);
 await page.emulateMedia({ colorScheme: "dark" });
+await page.goto(`http://127.0.0.1:${http}/console/#links`);
+await page.getByRole("heading", { name: /Links 20,0/ }).waitFor();
 await capture("10000");
 await page.getByRole("button", { name: "Sign in" }).click();
 await page.getByLabel("Password").waitFor();

@@ -97,9 +97,9 @@ export function isAlerting(address: Address): boolean {
   return address.aboveCountThreshold || address.aboveSizeThreshold;
 }
 
-/** Whether a router does more with an address than know of remote consumers. */
+/** Whether a router has clients on an address, or an alert. Routers that only pass its messages on do not count. */
 export function isInUse(address: Address): boolean {
-  return address.localInLinks + address.subscriberCount + address.depthMessages + address.deliveriesIngress > 0;
+  return address.localInLinks + address.subscriberCount + address.deliveriesIngress > 0 || isAlerting(address);
 }
 
 export function outstanding(link: Entity<"router.link">): number {

@@ -13,6 +13,8 @@ export class Network implements Owner {
   state: "connecting" | "login" | "live" | "reconnecting" = "connecting";
   /** Why the last login was refused. */
   refusal?: string;
+  /** Whether the router has accepted a login without a password. */
+  isPasswordOptional = false;
   /** The router that serves the page. */
   home = "";
   /** The management address of every known router, by id. */
@@ -49,6 +51,7 @@ export class Network implements Owner {
     this.session = new Session(credentials, {
       opened: (home) => {
         [this.state, this.home] = ["live", home];
+        this.isPasswordOptional ||= !credentials;
         this.polled.clear();
         this.updated();
       },

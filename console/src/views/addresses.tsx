@@ -33,7 +33,7 @@ export function Addresses({ network, route }: ViewProps): VNode {
   const routers = network.routers(route.router);
   const all = routers.flatMap((router) => [...router.addresses.values()]);
   const rows = all.filter((row) => (isInternal(row.key) ? showsInternal : isInUse(row)));
-  const empty = routers.every((it) => it.isLoaded)
+  const empty = routers.every((it) => it.isLoaded || it.error)
     ? "An address appears here when a client attaches to it."
     : "Loading…";
   return (

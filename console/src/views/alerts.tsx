@@ -34,7 +34,7 @@ const EVENTS: Column<ThresholdEvent>[] = [
 
 export function Alerts({ network, route }: ViewProps): VNode {
   const events = network.events.filter((event) => !route.router || event.router === route.router);
-  const empty = network.routers(route.router).every((it) => it.isLoaded)
+  const empty = network.routers(route.router).every((it) => it.isLoaded || it.error)
     ? "No address is above its alertCountUp or alertSizeUp."
     : "Loading…";
   return (

@@ -18,7 +18,7 @@ function carriesClientMessages({ linkType, owningAddr }: Link): boolean {
 
 const COLUMNS: Column<Link>[] = [
   addressColumn((link) => link.owningAddr),
-  { ...PEER, layout: "medium" },
+  PEER,
   ROUTER,
   { title: "Kind", value: kind },
   ...LINK_FIGURES,

@@ -32,6 +32,11 @@ export function Login({ network }: { network: Network }): VNode {
       <button type="submit" disabled={network.user !== undefined}>
         Sign in
       </button>
+      {network.isPasswordOptional && (
+        <button type="button" onClick={() => network.connect()}>
+          Continue without a password
+        </button>
+      )}
     </form>
   );
 }

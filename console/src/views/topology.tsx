@@ -10,7 +10,7 @@ import type { Router } from "../model/router";
 import { href, type ViewProps } from "../route";
 
 const BOX = { width: 150, height: 56 };
-const LABEL = { width: 84, height: 52 };
+const LABEL = { width: 60, height: 52 };
 const NAME_LENGTH_MAX = 17;
 /** A graph that would have to shrink further scrolls instead. */
 const SCALE_MIN = 0.7;
@@ -42,7 +42,7 @@ function arrange(shape: string): InstanceType<typeof graphlib.Graph> {
   const [ids, ends]: [string[], [number, number][]] = JSON.parse(shape);
   const graph = new graphlib.Graph().setGraph({
     rankdir: "LR",
-    ranksep: 36,
+    ranksep: 64,
     nodesep: 36,
     edgesep: 36,
     marginx: 20,
@@ -122,14 +122,12 @@ export function Topology({ network }: ViewProps): VNode {
   const centre = (id: string): Point => graph.node(node(id)) as Point;
   const line = (arc: Arc): VNode => {
     const edge = graph.edge(node(arc.from), node(arc.to)) as Point & { points: Point[] };
+    // The line runs level under its label.
+    const level = [-1, 1].map((sign) => ({ x: edge.x + (sign * LABEL.width) / 2, y: edge.y }));
+    const via = edge.points.slice(1, -1).flatMap((point) => (point.x === edge.x ? level : point));
     const side = (id: string, sign: number): Point => ({ x: centre(id).x + (sign * BOX.width) / 2, y: centre(id).y });
     return (
-      <Line
-        key={`${arc.from}\n${arc.to}`}
-        arc={arc}
-        at={edge}
-        points={[side(arc.from, 1), ...edge.points.slice(1, -1), side(arc.to, -1)]}
-      />
+      <Line key={`${arc.from}\n${arc.to}`} arc={arc} at={edge} points={[side(arc.from, 1), ...via, side(arc.to, -1)]} />
     );
   };
   return (
