@@ -1,0 +1,36 @@
+//! The router as a SASL client.
+
+use super::*;
+
+fn dial(port: u16, password: &str) -> Server {
+    Server::start("", "", &section("connector", &format!("port: {port}; saslUsername: ann; saslPassword: {password}")))
+}
+
+#[test]
+fn a_connector_prefers_scram_and_rereads_its_password() {
+    let files = Files::with_users(&["ann"]);
+    let server = Server::start(&files.setting(), REQUIRED, "");
+    files.write("password", "outdated\n");
+    let client = dial(server.router.port, &format!("file:{}", files.path("password")));
+    client.expect_log("Authentication failed [mech=SCRAM-SHA-256]");
+    files.write("password", PASSWORD);
+    server.expect_log("auth=SCRAM-SHA-256 user=ann");
+}
+
+#[test]
+fn a_server_must_prove_that_it_knows_the_password() {
+    for sends_salt in [false, true] {
+        let (listener, port) = Scripted::listen();
+        let client = dial(port, "pass:secret");
+        let mut server = Scripted::accept(&listener, &["SCRAM-SHA-1"]);
+        let Value::Binary(first) = server.receive().field(1).clone() else { panic!("no initial response") };
+        if sends_salt {
+            let nonce = std::str::from_utf8(&first).unwrap().rsplit(',').next().unwrap();
+            server.send(sasl_frame(SASL_CHALLENGE).with(0, format!("{nonce}x,s=c2FsdA==,i=4096").as_bytes()));
+            assert_eq!(server.receive().code, SASL_RESPONSE);
+        }
+        server.send(sasl_frame(SASL_OUTCOME).with(0, 0u8).with(1, &b"v=AAAA"[..]));
+        assert!(server.read(8).is_empty());
+        client.expect_log("did not prove");
+    }
+}
