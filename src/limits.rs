@@ -81,7 +81,8 @@ pub const LINKS_PER_SESSION_MAX: u32 = 65_536;
 pub const LINKS_PER_CONNECTION_MAX: usize = 65_536;
 
 /// A link's name, of which each link keeps a copy.
-pub const LINK_NAME_BYTES_MAX: usize = 2_048;
+/// Proton builds it from the container id and the address.
+pub const LINK_NAME_BYTES_MAX: usize = 2 * ADDRESS_BYTES_MAX;
 
 /// A delivery tag's longest form (AMQP 1.0, section 2.8.7).
 pub const DELIVERY_TAG_BYTES_MAX: usize = 32;

@@ -26,7 +26,15 @@ impl RouterIndex {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct RouterSet(pub u128);
 
+impl FromIterator<RouterIndex> for RouterSet {
+    fn from_iter<I: IntoIterator<Item = RouterIndex>>(routers: I) -> RouterSet {
+        RouterSet(routers.into_iter().fold(0, |bits, router| bits | 1 << router.0))
+    }
+}
+
 impl RouterSet {
+    pub(crate) const ALL: RouterSet = RouterSet(u128::MAX);
+
     #[inline]
     pub(crate) fn insert(&mut self, router: RouterIndex) {
         self.0 |= 1 << router.0;
@@ -78,8 +86,8 @@ pub(crate) struct Route {
     pub valid_origins: RouterSet,
     /// The destination is a Ringway router, so it advertises its capacity.
     pub is_ringway: bool,
-    /// Every router on the path, the destination included, is a Ringway router.
-    pub is_ringway_path: bool,
+    /// The duration of the last link-state exchange with the destination. No consumer's queue delays it.
+    pub round_trip: Option<std::time::Duration>,
 }
 
 /// An immutable snapshot of the routes to all reachable routers.

@@ -4,7 +4,7 @@ use super::Peer;
 use crate::network::{RouteTable, RouterIndex, RouterSet};
 use crate::payload::Payload;
 use crate::routing::{Envelope, Path, FALLBACK_PHASE};
-use crate::wire::annotations::RouterAnnotations;
+use crate::wire::annotations::{Extensions, RouterAnnotations};
 use crate::wire::preamble::{has_preamble, Preamble};
 use crate::wire::value::{Reader, Value};
 
@@ -109,8 +109,8 @@ impl EnvelopeReader {
         self.preamble.clear();
         self.preamble.shrink_to(KEPT_BYTES_MAX);
         self.preamble.extend_from_slice(preamble.bytes);
-        let parsed = preamble.annotations().map(|map| RouterAnnotations::read_marked(map, trust == Trust::None));
-        let (found, is_presettled) = parsed.and_then(Result::ok).unwrap_or_default();
+        let parsed = preamble.annotations().map(|map| RouterAnnotations::read_extended(map, trust == Trust::None));
+        let (found, Extensions { is_presettled, targets }) = parsed.and_then(Result::ok).unwrap_or_default();
         let is_irregular = matches!(parsed, Some(Err(_))) || trust == Trust::None && found.any;
         self.finding = if is_irregular { Finding::Irregular } else { Finding::Routable };
         found.to.unwrap_or_default().clone_into(&mut self.to);
@@ -131,7 +131,11 @@ impl EnvelopeReader {
             origin.get_or_insert(router);
             visited.insert(router);
         }
-        let path = Path { origin: origin.unwrap_or(RouterIndex::LOCAL), visited };
+        let targets = match targets.map(|raw| Reader::new(raw).value()) {
+            Some(Ok(Value::List(ids))) => ids.iter().filter_map(|id| routes.index_of(id.ok()?.as_text()?)).collect(),
+            _ => RouterSet::ALL,
+        };
+        let path = Path { targets, origin: origin.unwrap_or(RouterIndex::LOCAL), visited };
         self.envelope = Envelope { path: Some(path), phase: phase.or(Some(0)), is_presettled, ..self.envelope };
         if trace.count > routes.radius + 1 {
             self.finding = Finding::TooManyHops;

@@ -1,11 +1,14 @@
 //! Rewrites a message's router annotations for the connection that it leaves on.
 
 use crate::link::Mode;
+use crate::network::RouteTable;
 use crate::payload::{Packer, Payload};
 use crate::routing::Label;
-use crate::wire::annotations::RouterAnnotations;
+use crate::wire::annotations::{Extensions, RouterAnnotations};
+use crate::wire::encode;
 use crate::wire::preamble::{has_preamble, Preamble, DEFAULT_PRIORITY};
 use crate::wire::value::code;
+use std::sync::Arc;
 
 /// A rewritten message up to this size is copied into one range, which needs no allocation.
 const JOINED_BYTES_MAX: usize = 16 * 1024;
@@ -42,8 +45,8 @@ impl Recipient<'_> {
         match *self {
             Recipient::Stripped => (Recipient::Stripped, ""),
             Recipient::Traced => (Recipient::Traced, ""),
-            Recipient::Router { label: Label { to, phase, priority, is_presettled }, is_stream } => {
-                let label = Label { to: None, phase, priority, is_presettled };
+            Recipient::Router { label: Label { to, phase, targets, priority, is_presettled }, is_stream } => {
+                let label = Label { to: None, phase, targets, priority, is_presettled };
                 (Recipient::Router { label, is_stream }, to.unwrap_or_default())
             }
         }
@@ -60,6 +63,8 @@ pub(super) struct Rewriter {
     new: Vec<u8>,
     priority: u8,
     scratch: Vec<u8>,
+    targets: Vec<u8>,
+    routes: Arc<RouteTable>,
 }
 
 impl Rewriter {
@@ -72,7 +77,14 @@ impl Rewriter {
             new: Vec::new(),
             priority: DEFAULT_PRIORITY,
             scratch: Vec::new(),
+            targets: Vec::new(),
+            routes: Arc::default(),
         }
+    }
+
+    pub fn set_routes(&mut self, routes: Arc<RouteTable>) {
+        self.routes = routes;
+        self.build(Preamble::empty(), Recipient::Stripped);
     }
 
     /// The number of bytes to remove from the front of the message.
@@ -169,9 +181,17 @@ impl Rewriter {
         if self.router.is_none() {
             (found.ingress, found.trace) = (None, None);
         }
-        let (mut phase, mut is_presettled) = ([code::SMALL_INT, 0], false);
+        let (mut phase, mut extensions) = ([code::SMALL_INT, 0], Extensions::default());
         if let Recipient::Router { label, is_stream } = recipient {
-            (phase[1], is_presettled) = (label.phase, label.is_presettled);
+            if !label.targets.is_empty() {
+                self.targets.clear();
+                let list = encode::begin(&mut self.targets);
+                let routes = || label.targets.iter().filter_map(|router| self.routes.route(router));
+                routes().for_each(|route| encode::string(&mut self.targets, &route.id));
+                encode::finish(&mut self.targets, list, code::LIST8, routes().count() as u32);
+                extensions.targets = Some(&self.targets);
+            }
+            (phase[1], extensions.is_presettled) = (label.phase, label.is_presettled);
             found.to = label.to.or(found.to);
             found.phase = (label.phase > 0).then_some(&phase);
             found.stream = is_stream.then_some(&[code::SMALL_INT, 1]);
@@ -179,6 +199,6 @@ impl Rewriter {
         }
         self.new.extend_from_slice(preamble.leading_sections());
         let router = self.router.as_deref().filter(|_| !strips);
-        found.write_marked(section.unwrap_or_default(), router, is_presettled, &mut self.new);
+        found.write_extended(section.unwrap_or_default(), router, extensions, &mut self.new);
     }
 }

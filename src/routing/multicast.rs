@@ -48,10 +48,13 @@ impl Router {
             let Some(link) = self.links.get_mut(link_id) else { continue };
             let Some(consumer) = link.consumer() else { continue };
             let Some(address) = self.addresses.get_mut(id) else { break };
-            if consumer.is_transit() && !address.hop_accepts(link_id, path) || consumer.would_echo(source) {
+            let is_hop = consumer.is_hop;
+            let Some(targets) =
+                address.copy_targets(link_id, consumer.is_transit(), path).filter(|_| !consumer.would_echo(source))
+            else {
                 address.credit.consumer_missed(consumer.slot);
                 continue;
-            }
+            };
             if self.backlogs.skips_subscribers() && !address.credit.is_active(consumer.slot) {
                 self.count_missed(link_id, message);
                 continue;
@@ -63,6 +66,9 @@ impl Router {
                 self.pack_for_backlog(&mut payload);
             }
             self.make_copy(message, link_id, payload.clone());
+            if is_hop {
+                self.network.set_targets(self.deliveries[message].copies.tail, targets);
+            }
         }
         if let Some(address) = self.addresses.get_mut(id) {
             address.credit.copied();

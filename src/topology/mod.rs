@@ -361,6 +361,7 @@ impl Topology {
     fn send_requests(&mut self, id: &str, now: Time) {
         let Some(node) = self.nodes.get_mut(id) else { return };
         if node.link_state_request.fire(now) {
+            node.requested_at.get_or_insert(now);
             self.output.send(&Body::LinkStateRequest, Destination::Router(id), node.path);
         }
         if node.addresses.request.fire(now) {

@@ -59,6 +59,9 @@ pub(super) struct Node {
     /// The highest `ls_seq` that the router has advertised.
     pub advertised_ls_seq: u64,
     pub link_state_request: Retry,
+    /// When the oldest unanswered LSR was sent.
+    pub requested_at: Option<Time>,
+    pub round_trip: Option<std::time::Duration>,
     /// The first connection on the shortest path, known even before the router's own link state.
     pub path: Option<NeighborConnection>,
     /// The connection that its latest request arrived on. Replies take it until there is a path.
@@ -136,6 +139,8 @@ impl Nodes {
                 addresses: RemoteAddresses::default(),
                 capacities: RemoteCapacities::default(),
                 list_sent_at: None,
+                requested_at: None,
+                round_trip: None,
             };
             self.by_id.insert(node.id.clone(), node);
         }

@@ -152,6 +152,7 @@ impl Topology {
             return;
         }
         node.refreshed_at = now;
+        node.round_trip = node.requested_at.take().map(|at| now.since(at)).or(node.round_trip);
         let is_new = node.link_state.as_ref() != Some(&state);
         if is_new || state.seq >= node.advertised_ls_seq {
             node.link_state_request.stop();

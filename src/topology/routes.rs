@@ -36,10 +36,9 @@ pub(super) fn compute(
     let mut hops = vec![0; vertices.len()];
     for step in shortest_path_tree(&graph, local) {
         let Some(node) = nodes.get_mut(&vertices[step.vertex].0) else { continue };
-        let inherited =
-            routes[slot(step.parent)].as_ref().map(|route| (route.next_hop, route.connection, route.is_ringway_path));
-        let direct = || Some((node.index, adjacencies.get(&node.id)?.connection, true));
-        let Some((next_hop, connection, is_ringway_so_far)) = inherited.or_else(direct) else { continue };
+        let inherited = routes[slot(step.parent)].as_ref().map(|route| (route.next_hop, route.connection));
+        let direct = || Some((node.index, adjacencies.get(&node.id)?.connection));
+        let Some((next_hop, connection)) = inherited.or_else(direct) else { continue };
         hops[step.vertex] = hops[step.parent] + 1;
         node.path = Some(connection);
         routes[slot(step.vertex)] = node.link_state.as_ref().map(|_| Route {
@@ -49,7 +48,7 @@ pub(super) fn compute(
             cost: step.cost.try_into().unwrap_or(u32::MAX),
             valid_origins: RouterSet(1 << RouterIndex::LOCAL.0),
             is_ringway: node.is_ringway,
-            is_ringway_path: is_ringway_so_far && node.is_ringway,
+            round_trip: node.round_trip,
         });
     }
 

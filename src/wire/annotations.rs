@@ -15,8 +15,8 @@ pub const STREAM: &str = "x-opt-qd.stream";
 pub const TO: &str = "x-opt-qd.to";
 pub const INGRESS: &str = "x-opt-qd.ingress";
 pub const TRACE: &str = "x-opt-qd.trace";
-/// Between Ringway routers: the client sent the message pre-settled.
 const PRESETTLED: &str = "x-opt-qd.presettled";
+const TARGETS: &str = "x-opt-qd.targets";
 /// Of older routers; it means nothing any more.
 const CLASS: &str = "x-opt-qd.class";
 
@@ -105,6 +105,15 @@ pub struct RouterAnnotations<'a> {
     pub any: bool,
 }
 
+/// Annotations that only Ringway routers send to each other.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Extensions<'a> {
+    /// The client sent the message pre-settled.
+    pub is_presettled: bool,
+    /// An encoded list of the ids of the routers that this copy of a multicast message is for.
+    pub targets: Option<&'a [u8]>,
+}
+
 /// Keys and values by turns, each with its bytes.
 struct Entries<'a> {
     left: u32,
@@ -140,19 +149,22 @@ impl<'a> Iterator for Entries<'a> {
 /// A router's key, without what they all begin with.
 fn router_key(key: &[u8]) -> Option<&str> {
     let ([code::SYMBOL8, _, text @ ..] | [code::SYMBOL32, _, _, _, _, text @ ..]) = key else { return None };
-    let known = [TO, INGRESS, TRACE, PHASE, STREAM, PRESETTLED, CLASS, PREFIX];
+    let known = [TO, INGRESS, TRACE, PHASE, STREAM, PRESETTLED, TARGETS, CLASS, PREFIX];
     known.into_iter().find(|known| known.as_bytes() == text).map(|known| &known[PREFIX.len()..])
 }
 
 impl<'a> RouterAnnotations<'a> {
     /// Reads a section's value, and what is wrong with it. `ignored`: whether there are any, but not what they say.
     pub fn read(section: &'a [u8], ignored: bool) -> Result<RouterAnnotations<'a>, &'static str> {
-        Self::read_marked(section, ignored).map(|(found, _)| found)
+        Self::read_extended(section, ignored).map(|(found, _)| found)
     }
 
-    /// Like [`Self::read`]. Also returns whether the message is marked as pre-settled.
-    pub(crate) fn read_marked(section: &'a [u8], ignored: bool) -> Result<(RouterAnnotations<'a>, bool), &'static str> {
-        let (mut found, mut is_presettled) = (RouterAnnotations::default(), false);
+    /// Like [`Self::read`]. Also returns Ringway's extensions.
+    pub(crate) fn read_extended(
+        section: &'a [u8],
+        ignored: bool,
+    ) -> Result<(RouterAnnotations<'a>, Extensions<'a>), &'static str> {
+        let (mut found, mut extensions) = (RouterAnnotations::default(), Extensions::default());
         for entry in Entries::new(section)? {
             let (key, raw) = entry?;
             let Some(key) = router_key(key) else { continue };
@@ -166,7 +178,8 @@ impl<'a> RouterAnnotations<'a> {
                 _ => Err(wrong),
             };
             match key {
-                "presettled" => is_presettled = true,
+                "presettled" => extensions.is_presettled = true,
+                "targets" => extensions.targets = Some(raw),
                 "phase" => found.phase = Some(raw),
                 "stream" => found.stream = Some(raw),
                 "to" => found.to = text("to-override not a valid string type")?,
@@ -181,18 +194,24 @@ impl<'a> RouterAnnotations<'a> {
                 _ => {}
             }
         }
-        Ok((found, is_presettled))
+        Ok((found, extensions))
     }
 
     /// Writes a section: the entries of `section` (a section's value, or nothing) that aren't a router's, then these.
     /// `router` passes the message on, so it is behind the others in the trace, and the ingress where there is none.
     /// Nothing at all to say: nothing is written.
     pub fn write(&self, section: &[u8], router: Option<&str>, out: &mut Vec<u8>) {
-        self.write_marked(section, router, false, out);
+        self.write_extended(section, router, Extensions::default(), out);
     }
 
-    /// Like [`Self::write`]. Can also mark the message as pre-settled.
-    pub(crate) fn write_marked(&self, section: &[u8], router: Option<&str>, is_presettled: bool, out: &mut Vec<u8>) {
+    /// Like [`Self::write`]. Also writes Ringway's extensions.
+    pub(crate) fn write_extended(
+        &self,
+        section: &[u8],
+        router: Option<&str>,
+        extensions: Extensions<'_>,
+        out: &mut Vec<u8>,
+    ) {
         let start = out.len();
         encode::descriptor(out, descriptor::MESSAGE_ANNOTATIONS);
         let map = encode::begin(out);
@@ -204,9 +223,12 @@ impl<'a> RouterAnnotations<'a> {
                 entries += 1;
             }
         }
-        for (key, value) in
-            [(PRESETTLED, is_presettled.then_some(&[code::TRUE][..])), (PHASE, self.phase), (STREAM, self.stream)]
-        {
+        for (key, value) in [
+            (TARGETS, extensions.targets),
+            (PRESETTLED, extensions.is_presettled.then_some(&[code::TRUE][..])),
+            (PHASE, self.phase),
+            (STREAM, self.stream),
+        ] {
             if let Some(value) = value {
                 encode::symbol(out, key);
                 out.extend_from_slice(value);

@@ -81,7 +81,10 @@ impl Dispatch {
     pub(crate) fn apply_network_update(&mut self, update: NetworkUpdate, now: Time) {
         self.update_remote_link_routes(&update);
         match update {
-            NetworkUpdate::Routes(routes) => self.router.set_routes(routes, now),
+            NetworkUpdate::Routes(routes) => {
+                self.annotations.rewriter.set_routes(routes.clone());
+                self.router.set_routes(routes, now);
+            }
             NetworkUpdate::RemoteAddresses { router, deltas } => {
                 for delta in deltas.iter() {
                     match self.router.remote_address_changed(router, &delta.key, delta.change, now) {

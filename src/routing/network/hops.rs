@@ -95,7 +95,13 @@ impl Address {
             }
             _ => sender.target.as_deref(),
         };
-        Label { to, phase: self.phase, priority: self.attributes.priority, is_presettled }
+        Label {
+            to,
+            targets: RouterSet::default(),
+            phase: self.phase,
+            priority: self.attributes.priority,
+            is_presettled,
+        }
     }
 }
 
@@ -147,7 +153,7 @@ impl Router {
         let nearest = routes().map(|(_, route)| route.cost).min().filter(|_| address.local_consumers() == 0);
         for (router, route) in routes().filter(|(_, route)| !is_closest || Some(route.cost) == nearest) {
             // Each step towards the closest consumer lowers the remaining cost, whatever the origin.
-            let valid_origins = if is_closest { RouterSet(u128::MAX) } else { route.valid_origins };
+            let valid_origins = if is_closest { RouterSet::ALL } else { route.valid_origins };
             let connection = self.network.neighbors.get(&route.connection).copied();
             for traffic in [Traffic::Ingress, Traffic::Transit].into_iter().filter(|kind| carries[*kind as usize]) {
                 if let Some(hop) = self.find_or_add_hop(id, traffic, route.next_hop, connection) {

@@ -48,6 +48,9 @@ pub(crate) struct Path {
     /// The ingress router, or [`RouterIndex::LOCAL`] if it is unknown here.
     pub origin: RouterIndex,
     pub visited: RouterSet,
+    /// The routers that this copy of a multicast message is for, or all if the previous router did not say. Each router
+    /// divides the set among its hops, so none gets two copies even while route tables disagree.
+    pub targets: RouterSet,
 }
 
 /// What a message's router annotations tell routing, apart from the destination.
@@ -70,6 +73,8 @@ pub(crate) struct Label<'a> {
     pub phase: u8,
     /// Replaces the priority in the message's header when a data link is chosen.
     pub priority: Option<u8>,
+    /// See [`Path::targets`]. Empty if they are not sent.
+    pub targets: RouterSet,
     /// See [`Envelope::is_presettled`].
     pub is_presettled: bool,
 }
@@ -113,6 +118,8 @@ pub(super) struct Network {
     hops: usize,
     /// By slot. Valid for deliveries that arrived on an inter-router link.
     paths: Vec<Option<Path>>,
+    /// By slot. Valid for multicast copies on hops.
+    targets: Vec<RouterSet>,
     advertiser: advertise::Advertiser,
     edge_routers: edge_routers::EdgeRouters,
     /// The links on which this router sends threshold events to subscribers on other routers.
@@ -131,6 +138,11 @@ impl Network {
             self.paths.resize(slot as usize + 1, None);
         }
         self.paths[slot as usize] = Some(path);
+    }
+
+    pub fn set_targets(&mut self, copy: Slot, targets: RouterSet) {
+        self.targets.resize(self.targets.len().max(copy as usize + 1), RouterSet::default());
+        self.targets[copy as usize] = targets;
     }
 
     /// Returns the path of a delivery that arrived on `link`.
@@ -321,7 +333,11 @@ impl Router {
         let record = &self.deliveries[self.deliveries.slot(delivery)?];
         let message = if record.kind == Kind::Copy { &self.deliveries[record.parent()] } else { record };
         let sender = self.links.get(message.in_link)?.sender()?;
-        Some(self.addresses.get(record.address)?.label(sender, record.is(SETTLED) && !goes_settled))
+        let mut label = self.addresses.get(record.address)?.label(sender, record.is(SETTLED) && !goes_settled);
+        if record.kind == Kind::Copy && self.links.get(record.out_link)?.is_hop() {
+            label.targets = *self.network.targets.get(delivery.index as usize)?;
+        }
+        Some(label)
     }
 
     /// Registers a link that dispatch operates itself, so that it has an identity and counters.

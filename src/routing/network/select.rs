@@ -3,10 +3,11 @@
 //! Balanced takes the lowest of `unsettled` for a local consumer and `outstanding + cost` for a hop. Local wins ties.
 //! Closest has hops only to the nearest routers, and only without a local consumer; they take turns.
 
-use super::hops::{Hop, Traffic};
+use super::hops::{Destination, Hop, Traffic};
 use super::Path;
 use crate::arena::Arena;
 use crate::ids::{AddressId, LinkId};
+use crate::network::{RouterIndex, RouterSet};
 use crate::routing::address::Address;
 use crate::routing::delivery::{By, Slot, Stage, NONE};
 use crate::routing::link::Link;
@@ -24,12 +25,20 @@ impl Hop {
     /// Returns the cost to the nearest destination that a message with this path may go to.
     #[inline]
     fn cost(&self, path: Option<Path>) -> Option<u32> {
-        if self.traffic != Traffic::of(path) || path.is_some_and(|path| path.visited.contains(self.neighbor)) {
-            return None;
-        }
-        let valid =
-            self.destinations.iter().filter(|to| path.is_none_or(|path| to.valid_origins.contains(path.origin)));
-        valid.map(|to| to.cost).min()
+        self.destinations_for(path).map(|to| to.cost).min()
+    }
+
+    #[inline]
+    fn destinations_for(&self, path: Option<Path>) -> impl Iterator<Item = &Destination> {
+        let is_open =
+            self.traffic == Traffic::of(path) && path.is_none_or(|path| !path.visited.contains(self.neighbor));
+        self.destinations.iter().filter(move |to| {
+            is_open
+                && path.is_none_or(|path| match path.targets {
+                    RouterSet::ALL => to.valid_origins.contains(path.origin),
+                    targets => targets.contains(to.router),
+                })
+        })
     }
 }
 
@@ -37,12 +46,35 @@ impl Address {
     /// Whether a message with this path has somewhere to go, now or after waiting.
     #[inline]
     pub(crate) fn can_deliver(&self, path: Option<Path>) -> bool {
+        self.has_candidate(self.with_detours(path))
+    }
+
+    #[inline]
+    fn has_candidate(&self, path: Option<Path>) -> bool {
         self.local_consumers() > 0 || self.hops().iter().any(|hop| hop.cost(path).is_some())
     }
 
-    /// Whether a hop gets a copy of a multicast message with this path.
-    pub(crate) fn hop_accepts(&self, link: LinkId, path: Option<Path>) -> bool {
-        self.hops().iter().any(|hop| hop.link == link && hop.cost(path).is_some())
+    /// Disregards the origin of a message that would otherwise have nowhere to go: the previous router may already
+    /// have newer routes. The trace still prevents loops.
+    #[inline]
+    fn with_detours(&self, path: Option<Path>) -> Option<Path> {
+        path.map(|known| if self.has_candidate(path) { known } else { Path { origin: RouterIndex::LOCAL, ..known } })
+    }
+
+    /// Returns `None` if a consumer or hop gets no copy of a multicast message with this path. Otherwise returns the
+    /// targets to name in the copy.
+    #[inline]
+    pub(crate) fn copy_targets(&self, link: LinkId, is_hop: bool, path: Option<Path>) -> Option<RouterSet> {
+        if !is_hop {
+            return path.is_none_or(|path| path.targets.contains(RouterIndex::LOCAL)).then(RouterSet::default);
+        }
+        let hop = self.hops().iter().find(|hop| hop.link == link)?;
+        let targets: RouterSet = hop.destinations_for(path).map(|to| to.router).collect();
+        (!targets.is_empty()).then_some(if hop.connection.is_some_and(|neighbor| neighbor.is_ringway) {
+            targets
+        } else {
+            RouterSet::default()
+        })
     }
 
     /// Returns how many deliveries a hop takes now. Beyond its window they are better left to a local consumer.
@@ -60,7 +92,7 @@ impl Address {
     pub(crate) fn choose(&self, links: &Links, path: Option<Path>, count: u32) -> Option<(LinkId, u32)> {
         let local = self.candidates.best_run(count);
         if self.has_hops() {
-            self.choose_with_hops(links, path, local)
+            self.choose_with_hops(links, self.with_detours(path), local)
         } else {
             local
         }
@@ -134,7 +166,7 @@ impl Router {
             |slot: &Slot| self.deliveries[*slot].stage == Stage::Waiting && self.deliveries[*slot].address == id;
         let mut skipped = hop.skipped.and_then(|delivery| self.deliveries.slot(delivery)).filter(waits_here);
         let mut slot = skipped.map_or(address.waiting.head, |slot| self.deliveries.next(By::Consumer, slot));
-        while slot != NONE && hop.cost(self.path_of(slot)).is_none() {
+        while slot != NONE && hop.cost(address.with_detours(self.path_of(slot))).is_none() {
             (skipped, slot) = (Some(slot), self.deliveries.next(By::Consumer, slot));
         }
         self.remote_mut(id)?.hops[index].skipped = skipped.map(|slot| self.deliveries.id(slot));

@@ -42,7 +42,7 @@ impl Router {
                 cost: 1,
                 valid_origins: RouterSet::default(),
                 is_ringway,
-                is_ringway_path: is_ringway,
+                round_trip: None,
             }
         });
         let version = self.network.routes.version + 1;

@@ -20,11 +20,16 @@ const INITIAL_SHARE: u32 = 20;
 /// The shortest interval over which the rate is measured.
 const RATE_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
+/// Allows for batching, and for a path that became longer after it was measured.
+const ROUND_TRIP_MARGIN: Duration = Duration::from_millis(10);
+
 pub(super) struct Window {
     pub share: u32,
     /// The deliveries that are on the wire, and not at a consumer, at the current rate.
     in_flight: u32,
     round_trip_min: Option<Duration>,
+    /// Bounds `round_trip_min`, which includes the consumers' queue if that was never empty.
+    round_trip_max: Duration,
     /// A running round-trip measurement: its start, and the settled count that ends it.
     probe: Option<(Time, u64)>,
     /// The start of the current rate interval, and the settled count then.
@@ -34,7 +39,15 @@ pub(super) struct Window {
 
 impl Window {
     pub fn new(now: Time) -> Window {
-        Window { share: 1, in_flight: 0, round_trip_min: None, probe: None, interval: (now, 0), sent: 0 }
+        Window {
+            share: 1,
+            in_flight: 0,
+            round_trip_min: None,
+            round_trip_max: Duration::MAX,
+            probe: None,
+            interval: (now, 0),
+            sent: 0,
+        }
     }
 
     #[inline]
@@ -54,7 +67,8 @@ impl Window {
         }
         let elapsed = now.since(self.interval.0);
         if let Some(round_trip) = self.round_trip_min.filter(|time| elapsed >= RATE_INTERVAL_MIN.max(*time)) {
-            let in_flight = u128::from(settled - self.interval.1) * round_trip.as_nanos() / elapsed.as_nanos();
+            let in_flight = u128::from(settled - self.interval.1) * round_trip.min(self.round_trip_max).as_nanos()
+                / elapsed.as_nanos();
             self.in_flight = in_flight.min(in_flight_max.min(CONSUMER_WINDOW_MAX).into()) as u32;
             self.interval = (now, settled);
         }
@@ -79,15 +93,21 @@ impl Router {
         // An edge router learns its window only for an address that has attached senders.
         let shares = shares && (self.network.mode != crate::link::Mode::Edge || !address.senders.is_empty());
         let mut remote_capacity = 0;
+        let slack = address.attributes.credit_slack_percent.unwrap_or(self.settings.credit_slack_percent);
         for hop in address.remote.iter_mut().flat_map(|remote| &mut remote.hops) {
             let link_capacity = hop.connection.map_or(0, |neighbor| neighbor.link_capacity);
             let (mut known, mut assumed) = (0, 0);
+            let round_trips = hop.destinations.iter().filter_map(|to| self.network.routes.route(to.router)?.round_trip);
+            hop.window.round_trip_max = round_trips.max().map_or(Duration::MAX, |time| 2 * time + ROUND_TRIP_MARGIN);
             for to in &hop.destinations {
                 let advertises = shares && self.network.routes.route(to.router).is_some_and(|route| route.is_ringway);
-                match advertised.and_then(|routers| routers.get(&to.router)).map_or(0, |capacity| capacity.window) {
+                let capacity = advertised.and_then(|routers| routers.get(&to.router)).copied().unwrap_or_default();
+                // Senders on the consumers' router also share the slack there.
+                let percent = 100 + if capacity.senders > 0 { u64::from(slack) } else { 0 };
+                match capacity.window {
                     _ if !advertises => assumed += u64::from(link_capacity),
                     0 => assumed += u64::from(INITIAL_SHARE),
-                    window => known += u64::from(window.min(CONSUMER_WINDOW_MAX)),
+                    window => known += u64::from(window.min(CONSUMER_WINDOW_MAX)) * percent / 100,
                 }
             }
             if address.treatment == Treatment::Multicast {
@@ -96,7 +116,7 @@ impl Router {
             }
             if hop.traffic == Traffic::Ingress {
                 remote_capacity += known + assumed;
-                known = (known * senders).div_ceil(senders + remote_senders);
+                known = known.saturating_mul(senders).div_ceil(senders + remote_senders);
             }
             hop.window.share = (known + assumed).clamp(1, CONSUMER_WINDOW_MAX.into()) as u32;
         }

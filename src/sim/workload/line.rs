@@ -75,7 +75,7 @@ impl Bench {
                     cost: router.abs_diff(other) as u32,
                     valid_origins: RouterSet(u128::MAX),
                     is_ringway: true,
-                    is_ringway_path: true,
+                    round_trip: None,
                 });
             }
         }
