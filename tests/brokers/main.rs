@@ -7,4 +7,6 @@ mod support;
 #[path = "../network/harness/mod.rs"]
 mod harness;
 
+mod autolinks;
 mod link_routes;
+mod rabbitmq;

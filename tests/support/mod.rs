@@ -28,5 +28,6 @@ pub mod mesh;
 pub mod pair;
 pub mod pki;
 pub mod programs;
+pub mod rabbitmq;
 pub mod raw;
 pub mod router;

@@ -2,12 +2,14 @@
 //!
 //! [`Network`] sets up a given situation. [`run`] draws one from a seed, injects faults and checks the result.
 
+mod autolinks;
 mod client;
 mod faults;
 mod node;
 mod routed_links;
 mod socket;
 
+pub use autolinks::run_autolinks;
 pub use client::{Client, Receipt, Receiver, Sender};
 pub use faults::run;
 pub use routed_links::run_link_routes;

@@ -117,6 +117,14 @@ impl Node {
         self.topology.routes()
     }
 
+    /// Runs a command of the control thread on every shard.
+    pub fn on_each_shard(&mut self, command: impl Fn(&mut Dispatch)) {
+        for shard in &mut self.shards {
+            command(&mut shard.dispatch);
+            shard.has_work = true;
+        }
+    }
+
     pub fn add_connection(
         &mut self,
         socket: Socket,
