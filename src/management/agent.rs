@@ -162,6 +162,11 @@ impl Agent {
         }
         let kind = self.requested_type(request, "type")?;
         let is_node = kind.is_none_or(|kind| self.is_node(kind));
+        // qdrouterd accepts `type` in place of `entityType`.
+        if operation == "QUERY" && !is_node {
+            let entity_type = self.requested_type(request, "entityType")?.or(kind);
+            return self.query(request, entity_type).map(Step::Query).map(Plan::Step);
+        }
         if is_node && self.is_self(request) {
             return self.node_operation(&operation, request);
         }
