@@ -346,6 +346,22 @@ impl Dispatch {
     ) -> u64 {
         let (handle, link) = link;
         self.router.forwarded(link, arrival.settled, now);
+        self.ensure_relay(id, (handle, link), owner, arrival.wire.session);
+        if let Some(envelope) = self.router.envelope(link) {
+            let message = Forwarding::Envelope { port: Port { connection: id, link: handle }, envelope };
+            self.outbox.push_message(owner, Message::Forwarding(message), &[], &Payload::new());
+        }
+        self.deliver_elsewhere(id, handle, owner, arrival)
+    }
+
+    /// Attaches an anonymous link on another shard, unless it already is.
+    pub(super) fn ensure_relay(
+        &mut self,
+        id: ConnectionId,
+        (handle, link): (LinkHandle, LinkId),
+        owner: ShardId,
+        session: SessionNumber,
+    ) {
         let (link_capacity, number, is_new) = match find(&mut self.peers, id) {
             Some(peer) => {
                 let is_new = peer.away().relays.insert((handle, owner));
@@ -362,7 +378,7 @@ impl Dispatch {
             let attaching = Box::new(Attaching {
                 number,
                 link_capacity,
-                session: arrival.wire.session,
+                session,
                 direction: Direction::Incoming,
                 terminus: RELAY,
                 name: String::new(),
@@ -371,11 +387,6 @@ impl Dispatch {
             });
             self.note_home(id, handle, owner, Happened::Attached(attaching));
         }
-        if let Some(envelope) = self.router.envelope(link) {
-            let message = Forwarding::Envelope { port: Port { connection: id, link: handle }, envelope };
-            self.outbox.push_message(owner, Message::Forwarding(message), &[], &Payload::new());
-        }
-        self.deliver_elsewhere(id, handle, owner, arrival)
     }
 
     /// A later frame of a delivery that another shard has.

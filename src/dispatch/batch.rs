@@ -1,6 +1,7 @@
 //! The two ends of the batch path: which arrivals belong together, and how a batch leaves.
 
 use super::annotations::Annotations;
+use super::crossing::BATCH_BYTES_MAX;
 use super::envelope::Finding;
 use super::network::SHARED_BYTES_MAX;
 use super::outputs::Outputs;
@@ -9,6 +10,7 @@ use super::rewrite::Recipient;
 use super::{find, writing, Dispatch, Peer};
 use crate::engine::{Arrivals, Splice};
 use crate::ids::{AddressId, ConnectionId, LinkId, Port, ShardId};
+use crate::network::NeighborConnection;
 use crate::routing::{Outlet, Router};
 use crate::run::Arrived;
 use crate::wire::annotations::are_absent_in;
@@ -20,6 +22,8 @@ pub(super) struct Group {
     pub count: usize,
     /// `None` if they must take the general path.
     pub address: Option<AddressId>,
+    /// Present if another shard owns their address, which is then in `Crossing::to`.
+    pub owner: Option<ShardId>,
     /// They have no message annotations.
     pub is_plain: bool,
 }
@@ -52,6 +56,8 @@ pub(super) struct Egress<'a> {
     shard: ShardId,
     /// Set by [`Egress::room_for`].
     pub exit: Option<Exit>,
+    /// Set instead of `exit` if the batch is for a neighbor on another shard.
+    pub distant: Option<NeighborConnection>,
 }
 
 impl Egress<'_> {
@@ -82,9 +88,19 @@ impl Egress<'_> {
         bytes: impl Fn(&Arrived) -> &'m [u8],
     ) -> Option<usize> {
         let (rewriter, mut port, mut router_link) = (&mut self.annotations.rewriter, outlet.port, None);
-        if outlet.label.is_some() {
-            port.connection =
-                self.proxies.next_hop(port.connection).filter(|hop| hop.connection.shard == self.shard)?.connection.id;
+        if let Some(label) = outlet.label {
+            let neighbor = self.proxies.next_hop(port.connection)?.connection;
+            if neighbor.shard != self.shard {
+                rewriter.prepare(bytes(items.first()?), Recipient::Router { label, is_stream: false });
+                self.distant = Some(neighbor);
+                let mut size = 0;
+                let fits = |item: &&Arrived| {
+                    size += item.bytes as usize + rewriter.inserted().len();
+                    size <= BATCH_BYTES_MAX && rewriter.applies_to(bytes(item))
+                };
+                return Some(items.iter().take_while(fits).count());
+            }
+            port.connection = neighbor.id;
         }
         let peer = find(self.peers, port.connection)?;
         let recipient = match outlet.label {
@@ -108,7 +124,7 @@ impl Dispatch {
     #[inline(always)]
     pub(super) fn egress(&mut self) -> (&mut Router, Egress<'_>) {
         let Dispatch { router, peers, outputs, pending, proxies, annotations, shard, .. } = self;
-        (router, Egress { peers, outputs, pending, proxies, annotations, shard: *shard, exit: None })
+        (router, Egress { peers, outputs, pending, proxies, annotations, shard: *shard, exit: None, distant: None })
     }
 
     /// Call it after a batch was written.
@@ -128,8 +144,13 @@ impl Dispatch {
         let address = self.router.link_address(link);
         let plain = || items.iter().take_while(|item| are_absent_in(run.payload_bytes(item))).count();
         match address.map_or(0, |_| plain()) {
-            0 => self.read_group(id, link, run, items).unwrap_or(Group { count: 1, address: None, is_plain: false }),
-            count => Group { count, address, is_plain: true },
+            0 => self.read_group(id, link, run, items).unwrap_or(Group {
+                count: 1,
+                address: None,
+                owner: None,
+                is_plain: false,
+            }),
+            count => Group { count, address, owner: None, is_plain: true },
         }
     }
 
@@ -144,7 +165,7 @@ impl Dispatch {
         }
         let alike = items[1..].iter().map(|item| run.payload_bytes(item)).take_while(|bytes| reader.applies_to(bytes));
         if let Some(address) = self.router.link_address(link) {
-            return Some(Group { count: 1 + alike.count(), address: Some(address), is_plain: false });
+            return Some(Group { count: 1 + alike.count(), address: Some(address), owner: None, is_plain: false });
         }
         let (to, others) = match reader.to() {
             Some(to) => (to, alike.count()),
@@ -160,6 +181,11 @@ impl Dispatch {
             None => to,
         };
         self.router.set_envelope(link, reader.envelope);
-        Some(Group { count: 1 + others, address: self.router.destination(link, to), is_plain: are_absent_in(first) })
+        let owner = (self.shards > 1)
+            .then(|| crate::routing::owner_of(to, &self.router.settings().router_id, self.shards))
+            .flatten();
+        let owner = owner.filter(|owner| *owner != self.shard).inspect(|_| to.clone_into(&mut self.crossing.to));
+        let address = if owner.is_none() { self.router.destination(link, to) } else { None };
+        Some(Group { count: 1 + others, address, owner, is_plain: are_absent_in(first) })
     }
 }

@@ -73,13 +73,18 @@ impl Dispatch {
     fn arrivals(&mut self, id: ConnectionId, run: &Arrivals, items: &mut [Arrived], now: Time) -> u64 {
         let is_allowed = self.is_batch_allowed(id, run, items);
         let (mut left, mut cost) = (items, 0u64);
-        let mut group = Group { count: 0, address: None, is_plain: false };
+        let mut group = Group { count: 0, address: None, owner: None, is_plain: false };
         while !left.is_empty() {
             let gone = run.token.filter(|_| is_allowed).map_or(0, |link| {
                 if group.count == 0 {
                     group = self.next_group(id, link, run, left);
                 }
                 let items = &mut left[..group.count];
+                if let Some(owner) = group.owner {
+                    let count = self.forward_batch(id, link, owner, run, items, now);
+                    cost = cost.saturating_add(self.cost_of(owner, id));
+                    return count;
+                }
                 let passed = self.pass(id, link, group, run, items, now);
                 if passed == items.len() {
                     return passed;
@@ -97,7 +102,7 @@ impl Dispatch {
             if !run.settled {
                 peer.engine.set_incoming_tokens(run.session, gone);
             }
-            if !gone.is_empty() && group.count == 0 {
+            if !gone.is_empty() && (group.count == 0 || group.owner.is_some()) {
                 left = others;
             } else if let Some((unusual, others)) = others.split_first_mut() {
                 group.count = group.count.saturating_sub(1);
@@ -110,7 +115,7 @@ impl Dispatch {
     }
 
     /// Passes deliveries of one link on to consumers, as far as they are usual. How many those are.
-    fn pass(
+    pub(super) fn pass(
         &mut self,
         id: ConnectionId,
         link: LinkId,
@@ -129,7 +134,9 @@ impl Dispatch {
                 let elsewhere = items.len().min(outlet.label.is_none().into());
                 egress.room_for(outlet, group.is_plain, items, |item| run.payload_bytes(item)).unwrap_or(elsewhere)
             });
-            let (Some((Passed { port, count }, settled)), exit) = (taken, egress.exit) else { break };
+            let (Some((Passed { port, count }, settled)), exit, distant) = (taken, egress.exit, egress.distant) else {
+                break;
+            };
             let batch = &left[..count];
             passed += count;
             match exit.and_then(|exit| Some((exit, &mut find(&mut self.peers, exit.port.connection)?.engine))) {
@@ -143,10 +150,15 @@ impl Dispatch {
                     };
                     self.batch_sent(exit, count, settled, has_room);
                 }
-                None => {
-                    let (delivery, payload) = (batch[0].delivery, run.payload(&batch[0]));
-                    self.tell(Output::Send { port, delivery, message_format, settled, complete: true, payload });
-                }
+                None => match distant {
+                    Some(neighbor) => self.hand_over_batch(neighbor, port, (message_format, settled), batch, |at| {
+                        run.payload_bytes(&batch[at])
+                    }),
+                    None => {
+                        let (delivery, payload) = (batch[0].delivery, run.payload(&batch[0]));
+                        self.tell(Output::Send { port, delivery, message_format, settled, complete: true, payload });
+                    }
+                },
             }
             if settled && !run.settled {
                 self.settle_arrivals(id, run, batch);
@@ -158,6 +170,12 @@ impl Dispatch {
     /// Tells the previous router that messages which it marked as pre-settled were delivered.
     #[inline(never)]
     fn settle_arrivals(&mut self, id: ConnectionId, run: &Arrivals, items: &[Arrived]) {
+        self.settle_at_home(
+            Port { connection: id, link: run.link },
+            run.session,
+            items.iter().map(|item| item.delivery_id),
+            &None,
+        );
         let Some(engine) = self.engine(id) else { return };
         for item in items {
             engine.dispose_incoming(WireDelivery { session: run.session, delivery_id: item.delivery_id }, None, true);
@@ -166,7 +184,7 @@ impl Dispatch {
 
     /// Deliveries that weren't passed on wait for a consumer, as far as they are usual. How many those are.
     #[inline(never)]
-    fn queue(
+    pub(super) fn queue(
         &mut self,
         id: ConnectionId,
         link: LinkId,
@@ -198,7 +216,11 @@ impl Dispatch {
         let assigned = router.assign_batch(&mut waited, &mut payloads, |outlet, items, payloads| {
             egress.room_for(outlet, false, items, |item| payloads.of(item)).unwrap_or(0)
         });
-        if let (Some(Assigned { message_format, settled, .. }), Some(exit)) = (assigned, egress.exit) {
+        if let (Some(Assigned { port, message_format, settled }), Some(neighbor)) = (assigned, egress.distant) {
+            self.hand_over_batch(neighbor, port, (message_format, settled), &waited, |at| {
+                payloads[at].ranges()[0].as_slice()
+            });
+        } else if let (Some(Assigned { message_format, settled, .. }), Some(exit)) = (assigned, egress.exit) {
             let (link, kind) = (exit.port.link, (message_format, settled));
             let has_room =
                 find(&mut self.peers, exit.port.connection).is_none_or(|peer| match exit.splice(&self.annotations) {
@@ -248,7 +270,7 @@ impl Dispatch {
 
     /// Consumers settled deliveries: the usual ones go straight to their senders.
     #[inline(never)]
-    fn settled(&mut self, id: ConnectionId, state: &Option<State>, items: &mut [Settled], now: Time) -> u64 {
+    pub(super) fn settled(&mut self, id: ConnectionId, state: &Option<State>, items: &mut [Settled], now: Time) -> u64 {
         let outcome = state.as_ref().map_or(StateKind::Other, |state| state.kind);
         if let Some(first) = items.first().filter(|_| self.annotations.are_used) {
             self.count_neighbor_outcomes(id, first.wire.session, outcome, items.len() as u32);
@@ -260,6 +282,12 @@ impl Dispatch {
                 self.tell_settled(told, &left[..told.count], state);
                 at += told.count;
                 cost = cost.saturating_add(told.count as u64);
+                continue;
+            }
+            if left.len() > 1 && left[0].delivery.is_elsewhere() {
+                let count = self.settle_at_owner(left, state);
+                at += count;
+                cost = cost.saturating_add(count as u64).saturating_add(self.cost_of(left[0].delivery.shard(), id));
                 continue;
             }
             if let Some(count) = self.router.settle_copies(left, state) {
@@ -296,7 +324,9 @@ impl Dispatch {
         if let Some(engine) = self.engine(port.connection) {
             return engine.dispose_incoming_run(session, items, state);
         }
-        if port.connection == ConnectionId::ROUTER {
+        if port.connection == ConnectionId::ROUTER
+            || items.len() > 1 && self.settle_at_home(port, session, items.iter().map(|item| item.sender_id), state)
+        {
             return;
         }
         for item in items {

@@ -27,6 +27,7 @@ mod binding;
 mod commands;
 mod connections;
 mod connector;
+mod crossing;
 pub(crate) mod details;
 mod direct;
 mod envelope;
@@ -173,6 +174,7 @@ pub struct Dispatch {
     /// Shards to which the router's own anonymous links send, too.
     own_relays: BTreeSet<(LinkHandle, ShardId)>,
     runs: Runs,
+    crossing: crossing::Crossing,
     link_routes: link_route::LinkRoutes,
     autolinks: autolink::AutoLinks,
     stopped: bool,
@@ -274,6 +276,7 @@ impl Dispatch {
             proxies: Proxies::default(),
             own_relays: BTreeSet::new(),
             runs: Runs::default(),
+            crossing: Default::default(),
             link_routes: Default::default(),
             autolinks: Default::default(),
             stopped: false,

@@ -50,6 +50,10 @@ impl Dispatch {
 
     fn handle_message(&mut self, from: ShardId, message: Message, bytes: &mut Bytes<'_>, now: Time) {
         match message {
+            Message::Batch(batch) => {
+                let parts = super::crossing::part_sizes(&batch).map(|size| bytes.take(size));
+                self.handle_batch(from, batch.kind, parts, now);
+            }
             Message::LookupRequest(request) => self.request_lookup(request, now),
             Message::LookupAnswer(ticket, answer) => self.answer_lookup(ticket, answer, now),
             Message::OnwardAttach(attach) => self.attach_onward(&attach),

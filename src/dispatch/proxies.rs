@@ -142,6 +142,13 @@ impl Proxies {
         self.link_mut(home, port).map(|link| link.link)
     }
 
+    /// Adds a batch to a link's index by delivery-id, if it keeps one.
+    pub fn index_arrivals(&mut self, home: ShardId, port: Port, items: &[crate::run::Arrived], router: &Router) {
+        if let Some(index) = self.link_mut(home, port).and_then(|link| link.arrived.as_mut()) {
+            items.iter().for_each(|item| index.note(item.delivery_id, item.delivery, router));
+        }
+    }
+
     /// Where a connection is in `known`: first the router's own, then by index.
     fn place(connection: ConnectionId) -> usize {
         connection.index.wrapping_add(1) as usize

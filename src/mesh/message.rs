@@ -7,6 +7,7 @@ use crate::outcome::State;
 
 #[derive(Debug)]
 pub(crate) enum Message {
+    Batch(super::Batch),
     /// To an address's owner: a link attaches.
     Attach {
         port: Port,

@@ -5,6 +5,7 @@
 //! Doesn't: sockets, rings (the shard rings the doorbell), decisions (routing's). The lanes don't know what is in them.
 //! Driven by: each shard, through its own [`Post`].
 
+mod batch;
 pub mod doorbell;
 mod edge_routing;
 mod forwarding;
@@ -15,6 +16,7 @@ pub mod parcel;
 
 /// The shard that owns an address: see there.
 pub use crate::routing::owner;
+pub(crate) use batch::{Batch, BatchKind};
 pub(crate) use forwarding::{Forwarding, Outbound, Transmission};
 pub use lane::{Lanes, Post, Traffic};
 pub(crate) use message::Message;

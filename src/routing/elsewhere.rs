@@ -50,11 +50,16 @@ impl Router {
 
     /// A message of an anonymous sender's went to another shard: it waits there, as far as this link's credit knows.
     pub fn forwarded(&mut self, link_id: LinkId, settled: bool, now: Time) {
+        self.forwarded_batch(link_id, 1, settled, now);
+    }
+
+    /// Like [`Router::forwarded`], for several messages.
+    pub(crate) fn forwarded_batch(&mut self, link_id: LinkId, count: u32, settled: bool, now: Time) {
         self.begin(now);
         let Some(link) = self.links.get_mut(link_id) else { return };
-        link.counters.arrived(settled);
+        link.counters.arrived_run(count, settled);
         if let Some(fixed) = link.fixed_credit_mut() {
-            fixed.forwarded();
+            (0..count).for_each(|_| fixed.forwarded());
             if fixed.unused() == 0 {
                 // As of those that arrive here.
                 self.mark_dirty(link_id);

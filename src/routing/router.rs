@@ -362,6 +362,12 @@ impl Router {
         is_noted || waits || !self.starved.is_empty() || self.backlogs.has_pending()
     }
 
+    /// Whether commands are already queued for `poll_output`.
+    #[inline]
+    pub(crate) fn has_commands(&self) -> bool {
+        !self.outputs.is_empty()
+    }
+
     /// The next command for an engine. Drain it after each input; deliveries are assigned to consumers only here,
     /// one at a time, so that `link_busy` and `session_blocked` are heard in between.
     pub fn poll_output(&mut self) -> Option<Output> {
@@ -420,7 +426,7 @@ impl Router {
     /// Payload bytes of a session left the router. Reported together, so that a run of small messages costs one
     /// command.
     #[inline]
-    pub(super) fn release(&mut self, connection: ConnectionId, session: SessionNumber, bytes: usize) {
+    pub(crate) fn release(&mut self, connection: ConnectionId, session: SessionNumber, bytes: usize) {
         if bytes == 0 {
             return;
         }

@@ -54,7 +54,9 @@ impl Dispatch {
                 let priority = rewriter.priority();
                 let outbound = Outbound { delivery: self.id_at(neighbor, delivery), message_format, settled, priority };
                 if !is_stream {
-                    return self.hand_over_message(neighbor, port, outbound, payload);
+                    return self.with_pressure(port, priority, cost_bytes(payload.len()), |dispatch| {
+                        dispatch.hand_over(neighbor, Transmission::Message(outbound), payload)
+                    });
                 }
                 self.router.link_busy(hop_link(port));
                 self.router.payload_sent(delivery, fewer, false, self.router.now());
@@ -113,12 +115,19 @@ impl Dispatch {
         self.post(neighbor.shard, Forwarding::Transmit { connection: neighbor.id, command, bytes }, payload);
     }
 
-    fn hand_over_message(&mut self, neighbor: NeighborConnection, port: Port, outbound: Outbound, payload: Payload) {
-        let (priority, limit) = (usize::from(outbound.priority), self.queue_limit());
+    /// Counts what `hand_over` queues for a data link, and pauses the hop if too much stays queued.
+    pub(in crate::dispatch) fn with_pressure(
+        &mut self,
+        port: Port,
+        priority: u8,
+        cost: usize,
+        hand_over: impl FnOnce(&mut Dispatch),
+    ) {
+        let (priority, limit) = (usize::from(priority), self.queue_limit());
         if let Some(next_hop) = self.proxies.next_hop(port.connection) {
-            next_hop.pressure[priority].queued_bytes += cost_bytes(payload.len());
+            next_hop.pressure[priority].queued_bytes += cost;
         }
-        self.hand_over(neighbor, Transmission::Message(outbound), payload);
+        hand_over(self);
         let pressure = self.proxies.next_hop(port.connection).map(|next_hop| &mut next_hop.pressure[priority]);
         if let Some(pressure) = pressure.filter(|pressure| pressure.queued_bytes > limit) {
             pressure.paused.push(hop_link(port));

@@ -3,11 +3,13 @@
 use super::next_hop::QUEUED_BYTES_MAX;
 use super::{Neighbor, RouterLink, PRIORITIES};
 use crate::dispatch::Dispatch;
+use crate::engine::Splice;
 use crate::ids::{ConnectionId, DeliveryId, ShardId};
 use crate::mesh::parcel::cost_bytes;
 use crate::mesh::{Forwarding, Note, Outbound, Transmission};
 use crate::outcome::State;
-use crate::payload::Payload;
+use crate::payload::{Payload, Range};
+use crate::run::Arrived;
 use std::collections::VecDeque;
 
 /// Another shard is told about its sent messages in steps of this size.
@@ -81,6 +83,40 @@ impl Dispatch {
             settlement: None,
         });
         while self.send_next(id, outbound.priority).is_some() {}
+    }
+
+    /// Sends another shard's batch at once as far as the data link has room, and queues the rest.
+    pub(in crate::dispatch) fn transmit_batch(
+        &mut self,
+        id: ConnectionId,
+        owner: ShardId,
+        outbound: Outbound,
+        items: &[Arrived],
+        messages: &Range,
+    ) {
+        let Outbound { message_format, settled, priority, .. } = outbound;
+        let Some((neighbor, engine)) = self.neighbor_engine(id) else { return };
+        let link = neighbor.clear_link(priority);
+        let (sent, rest) = items.split_at(link.map_or(0, |link| engine.room_for(link.handle, items)));
+        neighbor.queues[usize::from(priority)].entries.extend(rest.iter().map(|item| Entry {
+            outbound: Outbound { delivery: item.delivery, ..outbound },
+            owner,
+            payload: Some(messages.slice(item.start as usize, (item.start + item.bytes) as usize).into()),
+            settlement: None,
+        }));
+        if let Some(link) = link.filter(|_| !sent.is_empty()) {
+            engine.send_spliced(
+                link.handle,
+                (message_format, settled),
+                sent,
+                Splice { removed: 0, inserted: &[] },
+                |_| messages,
+            );
+            self.deliveries_out += sent.len() as u64;
+            self.router.count_on_link(link.token, |counters| counters.arrived_run(sent.len() as u32, settled));
+            self.report_dequeued(id, owner, priority, sent.iter().map(|item| cost_bytes(item.bytes as usize)).sum());
+        }
+        while self.send_next(id, priority).is_some() {}
     }
 
     fn dispose_transmitted(&mut self, id: ConnectionId, delivery: DeliveryId, state: Option<State>, settled: bool) {
