@@ -181,7 +181,7 @@ impl Router {
     pub(super) fn work_done(&mut self, id: AddressId) {
         let Some(address) = self.addresses.get_mut(id) else { return };
         address.has_work = false;
-        if std::mem::take(&mut address.timer_due) || address.timer.is_none() || address.credit.delays_first_flow() {
+        if std::mem::take(&mut address.timer_due) || address.timer.is_none() {
             let at = address.credit.poll_timeout();
             if let Some(at) = at.filter(|at| address.timer.is_none_or(|timer| *at < timer)) {
                 address.timer = Some(at);

@@ -1,11 +1,15 @@
 //! Decides which sender gets credit next, and how much.
 
 use super::senders::{ask, need, Target};
-use super::{AddressCredit, Grant, SenderSlot, DRAINING, FIRST_FLOW_WAIT};
+use super::{AddressCredit, Grant, SenderSlot, DRAINING};
 use crate::sabotage::Sabotage;
 
 /// Queued senders that one poll tries before it concludes that no grant is worth a flow.
 const TRIES: u32 = 4;
+
+/// Senders that attach one after another are due capacity / 1, / 2, / 3 and so on. To keep that sum from swamping a
+/// small consumer, a share below this is granted beyond the budget only once the earlier senders have had time to send.
+const SMALL_SHARE: u32 = 16;
 
 fn to_credit(amount: i64) -> u32 {
     amount.clamp(0, u32::MAX.into()) as u32
@@ -42,7 +46,9 @@ impl AddressCredit {
     /// Returns what the consumers can take, whatever credit the senders hold, or 0 if deliveries wait.
     fn uncongested_room(&self) -> u32 {
         match self.senders.waiting {
-            0 => to_credit(self.budget() + self.senders.reserved as i64),
+            0 if self.share >= SMALL_SHARE || self.overcommits_at.is_none() => {
+                to_credit(self.budget() + self.senders.reserved as i64)
+            }
             _ => 0,
         }
     }
@@ -56,20 +62,9 @@ impl AddressCredit {
             let available = if sender.is_quiet() { part.max(room) } else { part };
             return Some((slot, sender.shortfall(self.share).min(available).max(1)));
         }
-        if let Some(slot) = self.senders.needs.first(need::NEW) {
-            let add = self.senders.get(slot)?.shortfall(self.share).min(room).max(1);
-            // Other senders have reserved this share. Wait briefly to see whether they use it.
-            if add <= budget.max(1) || *self.first_flow_at.get_or_insert(self.now + FIRST_FLOW_WAIT) <= self.now {
-                if self.senders.needs.length(need::NEW) == 1 {
-                    self.first_flow_at = None;
-                }
-                return Some((slot, add));
-            }
-        }
         let mut tries = if budget > 0 || room > 0 { TRIES } else { 0 };
         while tries > 0 {
-            let may_borrow = self.senders.needs.length(need::BELOW) + self.senders.needs.length(need::NEW) == 0;
-            let queue = if may_borrow { need::BORROW } else { need::BELOW };
+            let queue = if self.senders.needs.length(need::BELOW) == 0 { need::BORROW } else { need::BELOW };
             let slot = self.senders.needs.first(queue)?;
             let (sender, queued) = (self.senders.get(slot)?, self.senders.needs.length(queue));
             let part = budget.div_ceil(queued);
@@ -93,7 +88,7 @@ impl AddressCredit {
     fn next_by_capacity(&mut self) -> Option<(u32, u32)> {
         loop {
             let needs = &self.senders.needs;
-            let empty = needs.first(need::STARVED).or(needs.first(need::NEW));
+            let empty = needs.first(need::STARVED);
             if self.is_held_back {
                 return Some((empty?, 1));
             }

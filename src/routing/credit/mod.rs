@@ -44,8 +44,8 @@ pub const REVIEW_PERIOD: Duration = Duration::from_millis(250);
 /// Has no effect; kept for compatibility.
 pub const BURST: Duration = Duration::from_millis(10);
 
-/// The longest that a sender's first flow is delayed so that it can carry a full share.
-const FIRST_FLOW_WAIT: Duration = Duration::from_millis(50);
+/// How long the rule waits for a new consumer's first flow, and for new senders' first messages.
+const RESPONSE_WAIT: Duration = Duration::from_millis(50);
 
 /// A sender of one address, as its credit knows it. Valid until it left and its deliveries are done with.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
@@ -158,8 +158,8 @@ pub struct AddressCredit {
     needs_window: bool,
     /// Until when senders wait for the first consumer's first flow.
     opens_at: Option<Time>,
-    /// Until when new senders wait for a share that others have reserved.
-    first_flow_at: Option<Time>,
+    /// A sender attached recently: until then, small shares come out of the budget only.
+    overcommits_at: Option<Time>,
     /// The share at which all senders were last requeued, and when that is due again.
     requeued_share: u32,
     requeue_at: Option<Time>,
@@ -190,7 +190,7 @@ impl AddressCredit {
             was_drained: false,
             needs_window: settings.multicast,
             opens_at: None,
-            first_flow_at: None,
+            overcommits_at: None,
             requeued_share: 0,
             requeue_at: None,
             remote_in_links: 0,
@@ -202,9 +202,7 @@ impl AddressCredit {
 
     /// A sender attached; `capacity`: the linkCapacity of its listener.
     pub fn sender_joined(&mut self, capacity: u32) -> SenderSlot {
-        if self.senders.needs.length(need::NEW) == 0 {
-            self.first_flow_at = None;
-        }
+        self.overcommits_at = Some(self.now + RESPONSE_WAIT);
         let slot = self.senders.join(capacity);
         self.set_share();
         SenderSlot(slot)
@@ -324,7 +322,7 @@ impl AddressCredit {
     fn joined(&mut self, capacity: u32, remote: bool) -> ConsumerSlot {
         if self.attached() == 0 {
             self.senders.cancel_asks();
-            self.opens_at = (self.settings.flow_control == FlowControl::Share).then(|| self.now + FIRST_FLOW_WAIT);
+            self.opens_at = (self.settings.flow_control == FlowControl::Share).then(|| self.now + RESPONSE_WAIT);
         }
         let slot = match &mut self.consumers {
             Consumers::Anycast(anycast) => anycast.join(capacity, remote),
@@ -527,6 +525,7 @@ impl AddressCredit {
     pub fn tick(&mut self, now: Time) {
         self.now = self.now.max(now);
         self.senders.review(self.now);
+        self.overcommits_at.take_if(|at| *at <= self.now);
         self.opens_at.take_if(|at| *at <= self.now);
         if self.requeue_at.is_some_and(|at| at <= self.now) {
             self.requeue_senders();
@@ -547,15 +546,7 @@ impl AddressCredit {
             Consumers::Anycast(_) => None,
             Consumers::Multicast(multicast) => multicast.poll_timeout(),
         };
-        let first_flow = self.first_flow_at.filter(|_| self.senders.needs.length(need::NEW) > 0 && self.has_window());
-        let first_flow = first_flow.filter(|at| *at > self.now);
-        earliest([drain, stall, self.senders.next_review(), self.opens_at, first_flow, self.requeue_at])
-    }
-
-    /// Whether a first flow is being delayed. Its deadline may be earlier than the timeout polled before.
-    #[inline]
-    pub(crate) fn delays_first_flow(&self) -> bool {
-        self.first_flow_at.is_some() || self.opens_at.is_some()
+        earliest([drain, stall, self.senders.next_review(), self.opens_at, self.overcommits_at, self.requeue_at])
     }
 
     /// Multicast: copies wait for a subscriber without credit, and after `stall` it stops limiting the senders.

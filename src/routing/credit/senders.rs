@@ -15,12 +15,10 @@ const QUIET_USAGE: u32 = 64;
 pub(super) mod need {
     /// Has no credit and no waiting delivery.
     pub const STARVED: usize = 0;
-    /// Has not had its first flow.
-    pub const NEW: usize = 1;
     /// Holds less than its share.
-    pub const BELOW: usize = 2;
+    pub const BELOW: usize = 1;
     /// Holds its share and could use more.
-    pub const BORROW: usize = 3;
+    pub const BORROW: usize = 2;
 }
 
 /// The lists that track flows without new credit. A sender is in at most one.
@@ -127,7 +125,7 @@ impl Target {
 pub(super) struct Senders {
     senders: Slab<Sender>,
     pub target: Target,
-    pub needs: Lists<4>,
+    pub needs: Lists<3>,
     pub asks: Lists<3>,
     /// Senders that were active or got credit lately, in the order of their next review.
     reviews: Lists<1>,
@@ -160,7 +158,7 @@ impl Senders {
     pub fn join(&mut self, capacity: u32) -> u32 {
         let slot = self.insert(capacity.max(1));
         self.attached += 1;
-        self.needs.push(need::NEW, slot);
+        self.needs.push(need::STARVED, slot);
         slot
     }
 
@@ -217,7 +215,6 @@ impl Senders {
         }
         let (shortfall, is_empty) = (self.target.shortfall(sender), sender.held() == 0);
         let queue = match self.target {
-            _ if is_empty && self.needs.list_of(slot) == Some(need::NEW) => return,
             // More credit would call the drain off.
             _ if self.asks.length(ask::ASKED) > 0 && self.asks.list_of(slot) == Some(ask::ASKED) => None,
             Target::LinkCapacity { .. } if shortfall == 0 => None,
@@ -417,7 +414,7 @@ impl Senders {
         for (slot, sender) in self.senders.iter().map(|(slot, sender)| (slot as u32, sender)) {
             assert!(!sender.detached || sender.window() > 0);
             let is_owed_one = matches!(self.target, Target::Share { .. }) || self.target.shortfall(sender) > 0;
-            let is_starved = matches!(self.needs.list_of(slot), Some(need::STARVED | need::NEW));
+            let is_starved = self.needs.list_of(slot) == Some(need::STARVED);
             assert_eq!(is_starved, sender.capacity > 0 && sender.held() == 0 && is_owed_one);
             assert!(sender.unused > 0 || self.asks.list_of(slot).is_none());
             assert!(self.reviews.list_of(slot).is_some() || !sender.active && sender.unused == sender.spare);

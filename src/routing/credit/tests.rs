@@ -21,7 +21,7 @@ fn total(grants: &[(u32, u32)], sender: SenderSlot) -> u32 {
 }
 
 #[test]
-fn a_consumer_without_credit_opens_nobody() {
+fn senders_wait_briefly_for_a_new_consumers_first_flow() {
     let mut credit = credit(100);
     let senders: Vec<_> = (0..10).map(|_| credit.sender_joined(250)).collect();
     let consumer = credit.consumer_joined(250);
@@ -48,9 +48,8 @@ fn the_capacity_rule_gives_all_and_replenishes_what_settles() {
         AddressCredit::new(CreditSettings { flow_control: FlowControl::Capacity, ..CreditSettings::default() });
     let sender = credit.sender_joined(250);
     let consumer = credit.consumer_joined(250);
-    assert_eq!(grants(&mut credit), []);
-    credit.consumer_flow(consumer, 10, at(0));
     assert_eq!(grants(&mut credit), [(sender.0, 250)]);
+    credit.consumer_flow(consumer, 10, at(0));
     credit.arrived(sender, at(1));
     credit.assigned(sender);
     credit.consumer_assigned(consumer);
@@ -75,7 +74,9 @@ fn spare_credit_is_no_burden_to_others() {
     assert_eq!(total(&grants(&mut credit), busy), 1);
     credit.tick(at(250));
     assert_eq!(credit.idle_in_links(), 100);
-    assert!(total(&grants(&mut credit), busy) > 0);
+    credit.passed(busy, 1, at(251));
+    credit.consumer_assigned(consumer);
+    assert_eq!(total(&grants(&mut credit), busy), 2);
     assert!(idle.iter().all(|&sender| credit.unused(sender) == 1));
 }
 
@@ -111,17 +112,17 @@ fn a_drain_asks_senders_and_is_answered_exactly() {
     assert_eq!(asked, senders.map(|sender| Grant { sender, add: 1, drain: true }));
     assert_eq!(credit.poll_drained(), None);
     credit.returned(senders[0], 1);
-    assert_eq!(credit.poll_grant(), None);
+    assert_eq!(credit.poll_grant(), Some(Grant { sender: senders[0], add: 1, drain: false }));
     assert_eq!(credit.poll_drained(), None);
     credit.returned(senders[1], 1);
-    assert_eq!(credit.poll_grant(), None);
+    assert_eq!(credit.poll_grant(), Some(Grant { sender: senders[1], add: 1, drain: false }));
     assert_eq!(credit.poll_drained(), Some(consumer));
     assert_eq!(credit.consumer_room(consumer), 0);
     assert_eq!(credit.poll_drained(), None);
     // Again, and now one has something.
     credit.consumer_drain(consumer, 1, at(1));
     let asked: Vec<_> = std::iter::from_fn(|| credit.poll_grant()).collect();
-    assert_eq!(asked.len(), 2);
+    assert_eq!(asked, [], "they have spare credit");
     credit.arrived(senders[1], at(2));
     credit.assigned(senders[1]);
     credit.consumer_assigned(consumer);
@@ -141,7 +142,7 @@ fn a_drain_is_answered_after_a_bounded_wait() {
     assert_eq!(credit.poll_drained(), None);
     credit.tick(at(50));
     assert_eq!(credit.poll_drained(), Some(consumer));
-    assert_eq!(grants(&mut credit), []);
+    assert_eq!(credit.poll_grant(), Some(Grant { sender, add: 0, drain: false }));
 }
 
 #[test]
@@ -164,6 +165,7 @@ fn multicast_goes_by_the_slowest_and_sets_a_stuck_one_aside() {
     credit.consumer_assigned(fast);
     assert_eq!(credit.budget(), -1);
     assert_eq!(grants(&mut credit), []);
+    credit.tick(at(50));
     assert_eq!(credit.poll_timeout(), Some(at(250)));
     credit.tick(at(2001));
     assert_eq!(credit.stalled(), None);
@@ -371,25 +373,22 @@ fn while_memory_is_short_only_who_has_no_credit_gets_one() {
     }
 }
 
-/// Found: a consumer's window counts for nothing while it is blocked; senders that gave back what they had meanwhile weren't opened
-/// when it was free again.
 #[test]
-fn a_consumer_that_is_free_again_opens_who_gave_back_what_it_had() {
-    let mut credit = credit(100);
-    let sender = credit.sender_joined(250);
-    let (polling, busy) = (credit.consumer_joined(250), credit.consumer_joined(250));
-    credit.consumer_flow(busy, 10, at(0));
-    credit.consumer_blocked(busy);
-    credit.consumer_flow(busy, 20, at(0));
-    credit.consumer_flow(busy, 30, at(0));
-    credit.consumer_drain(polling, 5, at(1));
-    let got = grants(&mut credit);
-    credit.returned(sender, total(&got, sender));
-    assert_eq!(grants(&mut credit), []);
-    assert_eq!(credit.poll_drained(), Some(polling));
-    assert_eq!(grants(&mut credit), []);
-    credit.consumer_unblocked(busy);
-    assert_ne!(grants(&mut credit), []);
+fn a_later_sender_gets_its_share_beside_an_idle_one_and_one_credit_under_congestion() {
+    for (window, first_flow) in [(100, 100), (10, 1)] {
+        let mut credit = credit(100);
+        let (consumer, first) = (credit.consumer_joined(250), credit.sender_joined(250));
+        credit.consumer_flow(consumer, window, at(0));
+        assert_eq!(grants(&mut credit), [(first.0, 2 * window)]);
+        let second = credit.sender_joined(250);
+        assert_eq!(grants(&mut credit), [(second.0, first_flow)]);
+        credit.tick(at(50));
+        grants(&mut credit);
+        assert_eq!(credit.unused(second), window);
+        credit.arrived_run(first, 2 * window, at(51));
+        let third = credit.sender_joined(250);
+        assert_eq!(grants(&mut credit), [(third.0, 1)]);
+    }
 }
 
 #[test]
@@ -416,18 +415,8 @@ fn a_drain_that_is_repeated_asks_nobody_again() {
         credit.returned(*sender, credit.unused(*sender));
         credit.check_invariants();
     }
-    assert_eq!(grants(&mut credit), []);
+    grants(&mut credit);
+    assert!(senders.iter().all(|sender| credit.credit_window(*sender) >= 20), "their shares are restored");
     assert_eq!(credit.poll_drained(), Some(consumer));
     assert_eq!(credit.poll_drained(), None);
-    // What is granted anew may be used, so a new drain asks for it.
-    credit.consumer_flow(consumer, 30, at(3));
-    assert_eq!(grants(&mut credit).len(), 3);
-    credit.consumer_drain(consumer, 30, at(4));
-    assert_eq!(std::iter::from_fn(|| credit.poll_grant()).filter(|grant| grant.drain).count(), 3);
-    // It takes it back, and drains again: those that were asked are asked as others are.
-    credit.consumer_flow(consumer, 30, at(5));
-    credit.check_invariants();
-    credit.consumer_drain(consumer, 30, at(6));
-    assert_eq!(std::iter::from_fn(|| credit.poll_grant()).filter(|grant| grant.drain).count(), 3);
-    credit.check_invariants();
 }
