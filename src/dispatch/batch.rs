@@ -167,6 +167,8 @@ impl Dispatch {
         if let Some(address) = self.router.link_address(link) {
             return Some(Group { count: 1 + alike.count(), address: Some(address), owner: None, is_plain: false });
         }
+        // Control links have no address either, but they are not senders that routing serves.
+        self.router.sender_backlog(link)?;
         let (to, others) = match reader.to() {
             Some(to) => (to, alike.count()),
             None => {
