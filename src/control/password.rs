@@ -1,5 +1,6 @@
 //! The forms in which a configuration gives a password.
 
+use crate::transport::tls::read_file;
 use zeroize::Zeroizing;
 
 /// Resolves `env:NAME`, `file:PATH`, `pass:TEXT` or bare text. An error never contains the password.
@@ -16,6 +17,7 @@ pub(super) fn resolve(setting: &str) -> Result<Zeroizing<String>, String> {
 
 /// Reads a password from the first line of a file.
 pub(super) fn first_line(path: &str) -> Result<Zeroizing<String>, String> {
-    let text = Zeroizing::new(std::fs::read_to_string(path).map_err(|error| format!("cannot read {path}: {error}"))?);
+    let bytes = read_file(path.as_ref()).map_err(|error| format!("cannot read {path}: {error}"))?;
+    let text = std::str::from_utf8(&bytes).map_err(|_| format!("{path} is not UTF-8"))?;
     Ok(Zeroizing::new(text.lines().next().unwrap_or_default().to_owned()))
 }

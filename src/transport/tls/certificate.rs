@@ -50,7 +50,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> 
             }
         }
     } else {
-        let bytes = std::fs::read(path).map_err(|error| fail(&error))?;
+        let bytes = super::read_file(path).map_err(|error| fail(&error))?;
         let parsed: Result<_, _> = CertificateDer::pem_slice_iter(&bytes).collect();
         certificates = parsed.map_err(|_| fail(&"the PEM data is damaged or incomplete"))?;
     }

@@ -40,7 +40,7 @@ impl Naming {
     pub fn load(format: &str, mapping_file: Option<&Path>) -> Result<Naming, String> {
         let format = format.chars().map(Component::from_letter).collect::<Option<_>>().unwrap_or_default();
         let read = |path: &Path| {
-            let parsed = std::fs::read(path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+            let parsed = super::read_file(path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
             parsed.map_err(|error| format!("cannot read the name mapping {}: {error}", path.display()))
         };
         Ok(Naming { format, mapping: mapping_file.map(read).transpose()?.unwrap_or_default() })

@@ -30,7 +30,7 @@ type Secret = Zeroizing<Vec<u8>>;
 
 /// Reads the first private key in a file, which may also hold certificates and comments.
 pub(super) fn read(path: &Path, password: Option<&str>) -> Result<Arc<dyn SigningKey>, KeyError> {
-    let bytes = Zeroizing::new(std::fs::read(path)?);
+    let bytes = super::read_file(path)?;
     let text = String::from_utf8_lossy(&bytes);
     // rustls's PEM reader skips encrypted keys and rejects RFC 1421 headers.
     let mut lines = text.lines().map(str::trim);

@@ -7,6 +7,7 @@
 mod certificate;
 mod ciphers;
 mod context;
+mod file;
 mod identity;
 mod keys;
 mod profile;
@@ -14,6 +15,7 @@ mod session;
 mod verify;
 
 pub(crate) use context::{Context, Handle, Usage};
+pub(crate) use file::read_file;
 pub(crate) use profile::{Profile, Settings};
 pub(crate) use session::{explain_io, Session};
 

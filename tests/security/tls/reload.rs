@@ -58,11 +58,15 @@ fn an_update_replaces_the_trusted_cas() {
     let pki = Pki::new();
     pki.self_signed("next", "/CN=next");
     pki.issue("renewed", "next", "/CN=renewed", LOCALHOST, 30);
-    let server = Server::start(&pki, "", MUTUAL);
+    pki.write("next.pem", &format!("\u{feff}{}", pki.read("next.pem")));
+    pki.write("server.key", &pki.openssl("pkcs8 -topk8 -in server.key -passout pass:sesame"));
+    output(&mut pki.command("mkfifo", "pipe")).unwrap();
+    let server = Server::start(&pki, "password: sesame", MUTUAL);
     let update = |file| manage(&server.router, &format!("update --type sslProfile --name server caCertFile={file}"));
+    assert_contains(&update(pki.path("pipe")).unwrap_err(), "not a regular file");
     update(pki.path("missing.pem")).unwrap_err();
     server.connect(&as_identity("client")).unwrap();
-    update(pki.path("next.pem")).unwrap();
+    assert!(!update(pki.path("next.pem")).unwrap().contains("sesame"));
     manage(&server.router, "reload").unwrap();
     server.connect(&as_identity("client")).unwrap_err();
     server.connect(&as_identity("renewed")).unwrap();
