@@ -350,7 +350,7 @@ fn the_types_are_those_that_tools_expect() {
         };
         list.iter().map(text).collect::<Vec<String>>()
     };
-    assert_eq!(of(&mut agent, "GET-OPERATIONS", "sslProfile"), ["CREATE", "UPDATE", "DELETE", "READ"]);
+    assert_eq!(of(&mut agent, "GET-OPERATIONS", "sslProfile"), ["CREATE", "DELETE", "READ"]);
     assert_eq!(of(&mut agent, "GET-OPERATIONS", "router.link"), ["UPDATE", "READ"]);
     assert_eq!(of(&mut agent, "GET-OPERATIONS", "dummy"), ["CREATE", "READ", "UPDATE", "DELETE", "CALLME"]);
     assert_eq!(

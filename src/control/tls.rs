@@ -25,7 +25,7 @@ const USERS: [&str; 3] = ["listener", "connector", "authServicePlugin"];
 #[derive(Default)]
 pub(super) struct Profiles {
     entries: RefCell<BTreeMap<String, Entry>>,
-    /// Serializes changes, so that a slow reload cannot undo a later update.
+    /// Serializes changes, so that a slow reload cannot bring back a deleted profile.
     changing: Mutex<()>,
 }
 

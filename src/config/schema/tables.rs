@@ -226,17 +226,16 @@ const ROUTER: &[Attribute] = &[
 ];
 
 const SSL_PROFILE: &[Attribute] = &[
-    unset("ciphers", Text, "Allowed cipher suites, by their OpenSSL names").updated(),
-    unset("protocols", Text, "TLS versions that are allowed").updated(),
-    unset("caCertFile", Path, "Trusted CA certificates").or(&["certDb"]).updated(),
-    unset("certFile", Path, "The certificate of the router").updated(),
-    unset("privateKeyFile", Path, "Private key of certFile").or(&["keyFile"]).updated(),
-    unset("passwordFile", Path, "A file with the key's password").deprecated().updated(),
-    unset("password", Text, "The key's password: env:NAME, file:PATH, pass:WORD or literal:WORD").hidden().updated(),
-    unset("uidFormat", Text, "Which fields of a client's certificate make its user name").updated(),
+    unset("ciphers", Text, "Allowed cipher suites, by their OpenSSL names"),
+    unset("protocols", Text, "TLS versions that are allowed"),
+    unset("caCertFile", Path, "Trusted CA certificates").or(&["certDb"]),
+    unset("certFile", Path, "The certificate of the router"),
+    unset("privateKeyFile", Path, "Private key of certFile").or(&["keyFile"]),
+    unset("passwordFile", Path, "A file with the key's password").deprecated(),
+    unset("password", Text, "The key's password: env:NAME, file:PATH, pass:WORD or literal:WORD").hidden(),
+    unset("uidFormat", Text, "Which fields of a client's certificate make its user name"),
     unset("uidNameMappingFile", Text, "File that maps certificate user names to display names")
-        .or(&["displayNameFile"])
-        .updated(),
+        .or(&["displayNameFile"]),
 ];
 
 const AUTH_SERVICE_PLUGIN: &[Attribute] = &[
@@ -513,7 +512,7 @@ pub const ENTITIES: &[Entity] = &[
     entity("router", &[], ROUTER, "Router-wide settings").single(),
     entity(
         "sslProfile",
-        &[Create, Update, Delete],
+        &[Create, Delete],
         SSL_PROFILE,
         "Certificates and settings of TLS, for listeners and connectors",
     ),

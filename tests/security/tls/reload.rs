@@ -54,20 +54,17 @@ fn a_bad_file_keeps_the_previous_profile() {
 }
 
 #[test]
-fn an_update_replaces_the_trusted_cas() {
+fn a_reload_replaces_the_trusted_cas() {
     let pki = Pki::new();
     pki.self_signed("next", "/CN=next");
     pki.issue("renewed", "next", "/CN=renewed", LOCALHOST, 30);
-    pki.write("next.pem", &format!("\u{feff}{}", pki.read("next.pem")));
-    pki.write("server.key", &pki.openssl("pkcs8 -topk8 -in server.key -passout pass:sesame"));
-    output(&mut pki.command("mkfifo", "pipe")).unwrap();
-    let server = Server::start(&pki, "password: sesame", MUTUAL);
-    let update = |file| manage(&server.router, &format!("update --type sslProfile --name server caCertFile={file}"));
-    assert_contains(&update(pki.path("pipe")).unwrap_err(), "not a regular file");
-    update(pki.path("missing.pem")).unwrap_err();
+    let server = Server::start(&pki, "", MUTUAL);
     server.connect(&as_identity("client")).unwrap();
-    assert!(!update(pki.path("next.pem")).unwrap().contains("sesame"));
+    let previous = pki.read("ca.pem");
+    pki.write("ca.pem", &format!("\u{feff}{}", pki.read("next.pem")));
     manage(&server.router, "reload").unwrap();
+    // The tool verifies the router's certificate with the same file.
+    pki.write("ca.pem", &previous);
     server.connect(&as_identity("client")).unwrap_err();
     server.connect(&as_identity("renewed")).unwrap();
 }
@@ -79,6 +76,9 @@ fn profiles_are_created_and_deleted_at_run_time() {
     let run = |arguments: &str| manage(&server.router, arguments);
     let listener = format!("create --type listener name=tls host=127.0.0.1 port={} sslProfile=new", server.port);
     assert_contains(&run(&listener).unwrap_err(), "there is no sslProfile 'new'");
+    output(&mut pki.command("mkfifo", "pipe")).unwrap();
+    let refusal = run(&format!("create --type sslProfile name=new certFile={}", pki.path("pipe"))).unwrap_err();
+    assert_contains(&refusal, "not a regular file");
     let own = pki.path("server");
     run(&format!("create --type sslProfile name=new certFile={own}.pem privateKeyFile={own}.key")).unwrap();
     run(&listener).unwrap();
