@@ -1,7 +1,8 @@
 //! Capacity advertisements, from which ingress routers derive their share of an address's credit.
 //!
-//! An address is advertised only while it has senders on one router and consumers on another. Advertisements are soft
-//! state: they are repeated and they expire, so a lost one needs no request.
+//! An address is advertised while it has senders on one router and consumers on another. A limited number of windows are
+//! advertised before that, so that a new sender gets its full share in its first flow. Advertisements are soft state:
+//! they are repeated and they expire, so a lost one needs no request.
 
 use super::addresses::KeyBudget;
 use super::message::Body;
@@ -15,6 +16,9 @@ use std::time::Duration;
 pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// Outlasts two lost refreshes.
 const MAX_AGE: Duration = Duration::from_secs(35);
+
+/// Windows without a remote sender are advertised while there are fewer advertisements than this.
+const UNSOLICITED_MAX: usize = 256;
 
 /// Which figures an advertisement carries.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -65,10 +69,11 @@ impl LocalCapacities {
     /// Returns what other routers should know of an address.
     fn wanted(&self, key: &str, nodes: &Nodes) -> Capacity {
         let is_in_use = |local: &Capacity| {
-            nodes.iter().any(|node| {
-                (local.senders > 0 && node.addresses.contains(key))
-                    || (local.window > 0 && node.capacities.has_senders(key))
-            })
+            local.window > 0 && self.advertised.len() < UNSOLICITED_MAX
+                || nodes.iter().any(|node| {
+                    (local.senders > 0 && node.addresses.contains(key))
+                        || (local.window > 0 && node.capacities.has_senders(key))
+                })
         };
         self.current.get(key).copied().filter(is_in_use).unwrap_or_default()
     }

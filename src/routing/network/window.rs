@@ -15,7 +15,7 @@ use crate::time::Time;
 use std::time::Duration;
 
 /// The share of a Ringway router whose advertisement has not arrived yet.
-const INITIAL_SHARE: u32 = 20;
+const INITIAL_SHARE: u32 = 10;
 
 /// The shortest interval over which the rate is measured.
 const RATE_INTERVAL_MIN: Duration = Duration::from_millis(10);
