@@ -186,8 +186,8 @@ fn references(section: &Checked, sections: &[Checked], report: &mut Report) {
         ("binding", "exchangeName", "exchange"),
     ] {
         let Some(name) = section.stated_text(attribute).filter(|_| section.entity.name == of) else { continue };
-        // A section created at run time has no line. The running router resolves its profile.
-        if section.line == 0 && entity == "sslProfile" {
+        // A section created at run time has no line. The running router resolves its references.
+        if section.line == 0 && matches!(entity, "sslProfile" | "authServicePlugin") {
             continue;
         }
         let known = || sections.iter().filter(|other| other.entity.name == entity).filter_map(|other| other.name());
@@ -225,6 +225,18 @@ pub(super) fn tokens(matches: &AddressMatch) -> Vec<&str> {
         tokens.push("#");
     }
     tokens
+}
+
+/// An exact copy of an address section changes nothing, and qdrouterd starts with one.
+pub(super) fn drop_repeated_addresses(sections: &mut Vec<Checked>, report: &mut Report) {
+    let mut seen = HashMap::new();
+    sections.retain(|section| {
+        let key = section.stated_text("prefix").or(section.stated_text("pattern"));
+        let Some(key) = key.filter(|_| section.entity.name == "address") else { return true };
+        let current = section.configured();
+        let twin = seen.insert(key.to_owned(), current.clone()).filter(|earlier| earlier.values == current.values);
+        twin.inspect(|twin| section.warning("", format!("repeats the section in line {}", twin.line), report)).is_none()
+    });
 }
 
 pub(super) fn addresses_apart(addresses: &[AddressConfig], report: &mut Report) {

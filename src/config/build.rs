@@ -14,7 +14,8 @@ use crate::log::{Level, Levels, Module};
 const ROUTER_ID_LENGTH_MAX: usize = 127;
 
 pub(super) fn build(sections: &[Section], report: &mut Report) -> Config {
-    let checked: Vec<Checked> = sections.iter().filter_map(|section| check::check(section, report)).collect();
+    let mut checked: Vec<Checked> = sections.iter().filter_map(|section| check::check(section, report)).collect();
+    across::drop_repeated_addresses(&mut checked, report);
     across::check(&checked, "standalone", report);
     let of = |name: &'static str| checked.iter().filter(move |section| section.entity.name == name);
 

@@ -58,6 +58,23 @@ pub(super) fn check(sections: &[Checked], report: &mut Report) {
     for listener in of("listener") {
         check_listener(listener, has_users_file || library.is_some(), report);
     }
+    for section in sections {
+        let is_exempt = matches!(
+            (section.entity.name, section.stated_choice("role")),
+            (_, Some("inter-router")) | ("connector", Some("edge"))
+        );
+        if is_exempt && section.stated_text("policyVhost").is_some() {
+            section.warning("policyVhost", "policyVhost has no effect with this role", report);
+        }
+        let is_bare = |text: &str| !matches!(text.split_once(':'), Some(("env" | "file" | "pass", _)));
+        if section.stated_text("saslPassword").is_some_and(is_bare) {
+            section.warning(
+                "saslPassword",
+                "saslPassword is used as it stands; prefix it with file:, env: or pass:",
+                report,
+            );
+        }
+    }
     of("vhost").for_each(|vhost| check_groups(vhost, report));
     let uses_vhosts = |section: &&Checked| {
         section.entity.name == "vhost"

@@ -17,7 +17,8 @@ pub(super) fn resolve(setting: &str) -> Result<Zeroizing<String>, String> {
 
 /// Reads a password from the first line of a file.
 pub(super) fn first_line(path: &str) -> Result<Zeroizing<String>, String> {
-    let bytes = read_file(path.as_ref()).map_err(|error| format!("cannot read {path}: {error}"))?;
+    let bytes =
+        read_file(path.as_ref()).map_err(|error| format!("Unable to open password file {path}, error: {error}"))?;
     let text = std::str::from_utf8(&bytes).map_err(|_| format!("{path} is not UTF-8"))?;
     Ok(Zeroizing::new(text.lines().next().unwrap_or_default().to_owned()))
 }

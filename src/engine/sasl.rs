@@ -108,6 +108,11 @@ impl Engine {
                 self.phase = Phase::SaslRest;
                 Ok(Some(Event::SaslChallenge(challenge.challenge.to_vec())))
             }
+            // A server that has no mechanism to offer can only fail at once.
+            (SaslFrame::Outcome(outcome), Phase::SaslMechanisms) if outcome.code != sasl::CODE_OK => {
+                self.on_sasl_outcome(outcome.code);
+                Ok(None)
+            }
             (SaslFrame::Outcome(outcome), Phase::SaslOutcome) => {
                 match self.gate.proof.check(outcome.additional_data.unwrap_or_default()) {
                     Err(why) if outcome.code == sasl::CODE_OK => {

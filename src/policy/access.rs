@@ -86,6 +86,9 @@ impl Access {
         // A link route would pass the address of a dynamic terminus on without the tenant's prefix.
         let is_ambiguous = is_dynamic && !address.is_empty() && self.tenant.is_some();
         require(self.is_checkable(address) && !is_ambiguous, "the form of the address")?;
+        // Threshold events name the addresses of all tenants.
+        let is_events = is_shared(address) && address.ends_with("/$events.threshold");
+        require(!is_events || self.tenant.is_none(), "multiTenant")?;
         let Some(group) = self.group() else { return Ok(()) };
         require(!link.is_waypoint || group.allows_waypoint_links, "allowWaypointLinks")?;
         require(!link.is_fallback || group.allows_fallback_links, "allowFallbackLinks")?;
@@ -119,7 +122,7 @@ impl Access {
     pub fn qualify<'a>(&self, text: &'a str, buffer: &'a mut AddressBuffer) -> &'a str {
         let Some(tenant) = self.tenant() else { return text };
         let address = normalise(text);
-        if address.is_empty() || SHARED_PREFIXES.iter().any(|prefix| address.starts_with(prefix)) {
+        if address.is_empty() || is_shared(address) {
             return text;
         }
         buffer.clear();
@@ -158,4 +161,8 @@ impl Access {
     pub fn denials(&self, denied: Denied) -> u64 {
         self.denials.get(denied)
     }
+}
+
+fn is_shared(address: &str) -> bool {
+    SHARED_PREFIXES.iter().any(|prefix| address.starts_with(prefix))
 }

@@ -165,7 +165,7 @@ impl Router {
             (Direction::Outgoing, Some(name)) if self.is_served(name) => {
                 Err(Fault::link("amqp:unauthorized-access", "only the router consumes from this address"))
             }
-            (Direction::Outgoing, Some(name)) if name.class != Class::Mobile && !is_events(name) => {
+            (Direction::Outgoing, Some(name)) if !takes_receivers(name) => {
                 Err(Fault::link("amqp:not-found", "the address belongs to the router"))
             }
             (Direction::Incoming, Some(name)) if !self.is_routable(name.class) => {
@@ -211,6 +211,11 @@ impl Router {
 /// Whether this is the address of threshold events.
 pub(super) fn is_events(name: Name<'_>) -> bool {
     matches!(name.class, Class::Mobile | Class::Local) && name.rest == name::EVENTS_ADDRESS
+}
+
+/// A dynamic address belongs to the receiver that created it, and another router's address to that router.
+fn takes_receivers(name: Name<'_>) -> bool {
+    name.class == Class::Mobile || name.class == Class::Local && !name.rest.starts_with("temp.")
 }
 
 fn find_or_make(

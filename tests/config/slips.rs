@@ -92,3 +92,9 @@ fn json_syntax_errors_name_the_cause() {
         assert!(error.starts_with("f.json:1: ") && error.contains(cause), "{error}");
     }
 }
+
+#[test]
+fn an_exact_copy_of_an_address_is_a_warning() {
+    let (config, warnings) = read(&format!("listener {{\n}}\n{}", "address {\n prefix: a\n}\n".repeat(2)));
+    assert_eq!((config.addresses.len(), warnings.len()), (1, 1));
+}

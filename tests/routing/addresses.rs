@@ -21,7 +21,7 @@ fn what_is_refused_and_why() {
         (Outgoing, terminus(None, false), "qd:no-route-to-dest"),
         (Outgoing, node(""), "qd:no-route-to-dest"),
         (Outgoing, node("_topo/0/R/temp.x"), "amqp:not-found"),
-        (Outgoing, node("_local/x"), "amqp:not-found"),
+        (Outgoing, node("_local/temp.x"), "amqp:not-found"),
         (Incoming, node("_topo/0/other/x"), "qd:no-route-to-dest"),
         (Incoming, node(&"x".repeat(5000)), "amqp:invalid-field"),
         (Incoming, Terminus::Absent, "accepted"),

@@ -24,6 +24,8 @@ use zeroize::Zeroizing;
 const CONNECTIONS_MAX: usize = 512;
 /// The time for one whole login. It is shorter than a listener's default idle timeout, so the client gets an outcome.
 const TIMEOUT: Duration = Duration::from_secs(15);
+/// A service that is still starting gets this long before a login fails.
+const RETRY_DELAYS_MS: [u64; 4] = [100, 300, 600, 1000];
 const FRAME_BYTES_MAX: u32 = 256 * 1024;
 
 type Fallible<T> = Result<T, Box<dyn Error>>;
@@ -60,7 +62,15 @@ impl Service {
     }
 
     async fn connect(&self, services: &Services) -> Fallible<Channel> {
-        let socket = TcpStream::connect((self.host.as_str(), self.port)).await?;
+        let mut delays = RETRY_DELAYS_MS.into_iter();
+        let socket = loop {
+            match (TcpStream::connect((self.host.as_str(), self.port)).await, delays.next()) {
+                (Err(error), Some(delay)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
+                    tokio::time::sleep(Duration::from_millis(delay)).await
+                }
+                (result, _) => break result?,
+            }
+        };
         socket.set_nodelay(true)?;
         let Some(profile) = &self.ssl_profile else { return Ok(Channel(Box::new(socket))) };
         let connector = tokio_rustls::TlsConnector::from(services.tls.client_config(profile, true)?);

@@ -12,6 +12,9 @@ impl Dispatch {
     pub(in crate::dispatch) fn open_received(&mut self, id: ConnectionId, open: RemoteOpen, now: Time) {
         let Some(peer) = find(&mut self.peers, id) else { return };
         let handshake = peer.guard.handshake.take().map(|boxed| *boxed).unwrap_or_default();
+        if peer.facts.profile.access.authenticator.is_some() {
+            peer.facts.user.get_or_insert_with(|| ANONYMOUS_USER.into());
+        }
         if peer.engine.awaits_admission() {
             let profile = &peer.facts.profile;
             let applicant = Applicant {

@@ -34,3 +34,15 @@ fn a_server_must_prove_that_it_knows_the_password() {
         client.expect_log("did not prove");
     }
 }
+
+#[test]
+fn case_09_a_connector_retries_after_any_failed_outcome() {
+    let (listener, port) = Scripted::listen();
+    let _client = dial(port, "pass:secret");
+    for code in [1u8, 2, 3, 4, 0] {
+        let mut server = Scripted::accept(&listener, &["PLAIN"]);
+        assert_eq!(server.receive().code, SASL_INIT);
+        server.send(sasl_frame(SASL_OUTCOME).with(0, code));
+        assert_eq!(server.read(8) == AMQP_HEADER, code == 0);
+    }
+}

@@ -205,3 +205,29 @@ fn libsasl2_is_loaded_only_for_a_listener_that_needs_it() {
     assert_eq!(anonymous.greet().1, "ANONYMOUS");
     assert!(!is_loaded(&anonymous));
 }
+
+#[test]
+fn case_08_external_is_decided_for_any_initial_response() {
+    let (files, pki) = (Files::with_users(&["ann"]), crate::support::pki::Pki::new());
+    let server = Server::start(
+        &files.setting(),
+        "authenticatePeer: yes; saslMechanisms: EXTERNAL PLAIN; sslProfile: server",
+        &pki.profile("server", "uidFormat: n"),
+    );
+    let options =
+        format!("s_client -quiet -connect {} -CAfile ca.pem -cert client.pem -key client.key", server.router.address());
+    for (login, code) in [
+        (init("EXTERNAL", "").without(1), 0),
+        (init("EXTERNAL", ""), 0),
+        (init("EXTERNAL", "client"), 0),
+        (init("EXTERNAL", "ann"), 1),
+        (init("PLAIN", &format!("\0ann\0{PASSWORD}")), 0),
+    ] {
+        let input = [&SASL_HEADER[..], &login.to_bytes(), &AMQP_HEADER, &Frame::new(CLOSE).to_bytes()].concat();
+        std::fs::write(files.path("input"), input).unwrap();
+        let input = std::fs::File::open(files.path("input")).unwrap();
+        let mut frames = pki.command("openssl", &options).stdin(input).output().unwrap().stdout.split_off(8);
+        assert_eq!(Frame::cut(&mut frames).unwrap().code, SASL_MECHANISMS);
+        assert_eq!(Frame::cut(&mut frames).unwrap().number(0), code, "{login}");
+    }
+}

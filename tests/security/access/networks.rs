@@ -55,6 +55,12 @@ fn tenants_hold(mode: &str, role: &str) {
         assert_ne!(anonymous.expect_outcome(id).code(), Some(ACCEPTED));
     }
     foreign.close();
+
+    // An administrator's request that arrives over a router connection has that connection's permissions.
+    let row = far.find("connection", "container", "client");
+    let identity = row["identity"].as_str().unwrap();
+    near.manage(&format!("update -r far --type connection --identity {identity} adminStatus=deleted")).unwrap();
+    own.expect_close("amqp:connection:forced");
 }
 
 #[test]

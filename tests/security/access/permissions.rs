@@ -149,6 +149,9 @@ fn tenants_cannot_reach_each_other() {
         assert!(server.find("connection", "tenant", "blue/").is_object());
         blue.close();
     }
+    let mut raw = server.session("", "red").unwrap();
+    let shared = ["_local/$events.threshold", "_topo/0/other/$events.threshold", "_local/q"];
+    assert_eq!(shared.map(|address| may_receive(&mut raw, address)), [false, false, true]);
     for tenant in ["blue/x", "/blue", "amqp:", "_local"] {
         assert!(server.session("", tenant).is_none(), "{tenant}");
     }
