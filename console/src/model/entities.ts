@@ -7,6 +7,7 @@ export const ENTITIES = {
     version: "",
     uptimeSeconds: 0,
     residentMemory: 0,
+    linkCount: 0,
     deliveriesIngress: 0,
     deliveriesEgress: 0,
     deliveriesTransit: 0,

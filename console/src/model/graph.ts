@@ -25,7 +25,7 @@ export interface Arc {
   forward: number;
   backward: number;
   /** The end whose counters are used, so that no message counts twice. */
-  measuredAt: string;
+  measuredAt?: string;
 }
 
 export interface Graph {
@@ -61,11 +61,12 @@ export function graphOf(network: Network): Graph {
     for (const connection of connections) {
       const [from, to] = ends(connection);
       if (from === undefined || to === undefined) continue;
-      const arc = arcs.get(`${from}\n${to}`) ?? { from, to, forward: 0, backward: 0, measuredAt: router.id };
+      const arc: Arc = arcs.get(`${from}\n${to}`) ?? { from, to, forward: 0, backward: 0 };
       arcs.set(`${from}\n${to}`, arc);
       // Each end announces its own cost, and the higher one applies.
       const cost = Number(connection.properties["qd.inter-router-cost"] ?? 1);
       if (connection.role === "inter-router") arc.cost = Math.max(arc.cost ?? 1, cost);
+      if (router.hasLinkRates) arc.measuredAt ??= router.id;
       if (arc.measuredAt === router.id) measured.set(connection.identity, arc);
     }
     for (const link of router.links?.values() ?? []) {

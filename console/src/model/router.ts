@@ -19,6 +19,8 @@ const REST_MS_MAX = 15_000;
 const HISTORY_SECONDS = 300;
 /** On a router with more addresses, history starts when an address is opened or raises an alert. */
 const HISTORIES_MAX = 200;
+/** A longer table of links is read only while a view shows it. */
+const BACKGROUND_LINKS_MAX = 1000;
 
 /** What the open view needs beyond summaries, connections and addresses. */
 export interface Interest {
@@ -48,6 +50,7 @@ export class Router {
   links?: Map<string, Link>;
   history = new Map<string, Sample[]>();
   isLoaded = false;
+  hasLinkRates = false;
   error?: string;
   private isStopped = false;
   private wake?: () => void;
@@ -74,7 +77,7 @@ export class Router {
 
   private async run(): Promise<void> {
     while (!this.isStopped) {
-      const started = performance.now();
+      const [started, isFirst] = [performance.now(), !this.isLoaded];
       try {
         if (!document.hidden || !this.isLoaded) await this.poll();
         this.error = undefined;
@@ -83,7 +86,9 @@ export class Router {
         this.error = (error as Error).message;
       }
       this.owner.updated();
-      const rest = this.error ? 0 : Math.min(REST_MS_MAX, REST_FACTOR * (performance.now() - started));
+      // Rates need a second sample, so that one is not put off.
+      const isUrgent = this.error || isFirst || (this.links && !this.hasLinkRates);
+      const rest = isUrgent ? 0 : Math.min(REST_MS_MAX, REST_FACTOR * (performance.now() - started));
       await new Promise<void>((resolve) => {
         this.wake = resolve;
         setTimeout(resolve, Math.max(INTERVAL_MS, rest));
@@ -102,7 +107,10 @@ export class Router {
     this.owner.updated();
     await this.pollAddresses();
     this.isLoaded = true;
-    this.links = this.owner.interest.links ? await this.readLinks() : undefined;
+    const wantsLinks = this.owner.interest.links || (summary?.linkCount ?? 0) <= BACKGROUND_LINKS_MAX;
+    const links = wantsLinks ? await this.readLinks() : undefined;
+    this.hasLinkRates = links !== undefined && this.links !== undefined;
+    this.links = links;
   }
 
   private async pollAddresses(): Promise<void> {

@@ -12,7 +12,8 @@ function kind({ linkType, linkDir }: Link): string {
   return linkDir === "in" ? "sender" : "consumer";
 }
 
-function carriesClientMessages({ linkType, owningAddr }: Link): boolean {
+function carriesClientMessages({ linkType, owningAddr, connection }: Link): boolean {
+  if (connection?.role === "edge" && !owningAddr) return false;
   return linkType === "endpoint" && !(owningAddr && isInternal(owningAddr));
 }
 
