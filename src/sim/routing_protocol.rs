@@ -84,6 +84,8 @@ struct Network {
     events: BTreeMap<(Time, u64), (usize, Event)>,
     serial: u64,
     loss_percent: u64,
+    /// The share of messages in which one byte is changed.
+    corruption_percent: u64,
 }
 
 fn connection(link: usize) -> NeighborConnection {
@@ -103,6 +105,7 @@ pub fn run(seed: u64, routers: usize, faults: usize) {
         events: BTreeMap::new(),
         serial: 0,
         loss_percent: 0,
+        corruption_percent: 0,
     };
     for router in 1..routers {
         let earlier = network.random.below(router as u64) as usize;
@@ -126,6 +129,12 @@ pub fn run(seed: u64, routers: usize, faults: usize) {
     network.loss_percent = 0;
     network.advance(Duration::from_secs(if is_lossy { 45 } else { 12 }));
     network.check(seed);
+    // Nothing converges with lying routers, but the shards must still get consistent updates.
+    network.corruption_percent = 20;
+    for _ in 0..if is_lossy { faults } else { 0 } {
+        network.inject_fault();
+        network.advance(Duration::from_millis(200));
+    }
 }
 
 impl Network {
@@ -219,13 +228,16 @@ impl Network {
                     let Link { ends: [a, b], latency, .. } = self.links[link];
                     self.schedule(self.now + latency, a + b - number, Event::Message(link, message));
                 }
-                NetworkUpdate::Close { description, .. } => panic!("{}: {description}", router.id),
+                NetworkUpdate::Close { description, .. } if self.corruption_percent == 0 => {
+                    panic!("{}: {description}", router.id)
+                }
                 _ => {}
             }
         }
         let router = &mut self.routers[number];
         while let Some(line) = router.topology.poll_log() {
-            assert!(line.level != Level::Error && !line.text.contains("malformed"), "{}: {}", router.id, line.text);
+            let is_complaint = line.level == Level::Error || line.text.contains("malformed");
+            assert!(!is_complaint || self.corruption_percent > 0, "{}: {}", router.id, line.text);
         }
         let at = router.topology.poll_timeout();
         if router.timer.is_none_or(|scheduled| at < scheduled) {
@@ -246,10 +258,12 @@ impl Network {
                     self.drain(router);
                 }
                 Event::Message(link, message) if self.links[link].is_up => {
-                    self.tell(
-                        router,
-                        NetworkEvent::Control { connection: connection(link), message: message.to_vec() },
-                    );
+                    let mut message = message.to_vec();
+                    if self.corruption_percent > 0 && self.random.percent(self.corruption_percent) {
+                        let at = self.random.below(message.len() as u64) as usize;
+                        message[at] ^= 1 << self.random.below(8);
+                    }
+                    self.tell(router, NetworkEvent::Control { connection: connection(link), message });
                 }
                 Event::Timer | Event::Message(..) => {}
             }

@@ -38,14 +38,23 @@ fn expect(network: &mut Network, client: usize, count: usize, seconds: u32) {
     assert_eq!(received(network, client), count);
 }
 
-/// `RINGWAY_NETWORK_SEEDS=FIRST..END` chooses the seeds.
 #[test]
 fn random_networks_survive_faults() {
-    let seeds = std::env::var("RINGWAY_NETWORK_SEEDS").unwrap_or_else(|_| "0..400".into());
+    run_seeds("0..400", network::run);
+}
+
+#[test]
+fn random_edge_routers_survive_faults() {
+    run_seeds("0..200", |seed| network::run_with_edges(seed, 1 + seed as usize % 3));
+}
+
+/// `RINGWAY_NETWORK_SEEDS=FIRST..END` chooses other seeds than the `usual` ones.
+fn run_seeds(usual: &str, run: fn(u64) -> usize) {
+    let seeds = std::env::var("RINGWAY_NETWORK_SEEDS").unwrap_or_else(|_| usual.into());
     let (first, end) = seeds.split_once("..").expect("FIRST..END");
     let (mut delivered, mut failed) = (0, Vec::new());
     for seed in first.parse().unwrap()..end.parse().unwrap() {
-        match std::panic::catch_unwind(|| network::run(seed)) {
+        match std::panic::catch_unwind(|| run(seed)) {
             Ok(count) => delivered += count,
             Err(_) => failed.push(seed),
         }

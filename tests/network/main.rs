@@ -7,6 +7,8 @@ mod bad_neighbors;
 mod connectors;
 #[cfg(feature = "sim")]
 mod convergence;
+mod deployments;
+mod edge;
 #[cfg(feature = "sim")]
 mod forwarding;
 mod harness;

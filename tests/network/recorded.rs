@@ -41,7 +41,7 @@ fn relay(listener: &TcpListener, port: u16) -> Vec<Received> {
 #[ignore = "rewrites the recordings"]
 fn record() {
     let Some(qdrouterd) = Program::qdrouterd() else { return };
-    for mode in ["interior"] {
+    for mode in ["interior", "edge"] {
         let (a, mut clients, up, (port, role)) = start_ringway(mode);
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut q = Node::start(qdrouterd, mode, "Q", &connector(listener.local_addr().unwrap().port(), role));
@@ -129,4 +129,9 @@ fn replay(mode: &str, expected_payloads: &[&str]) {
 #[test]
 fn an_interior_qdrouterd_joins() {
     replay("interior", &["HELLO", "LSU", "x-opt-qd.to"]);
+}
+
+#[test]
+fn an_edge_qdrouterd_joins() {
+    replay("edge", &["M0up"]);
 }

@@ -19,8 +19,13 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// - On the settled network: a message is lost, reordered or takes a path that is not a shortest one.
 /// - At the end: a delivery, address or link remains.
 pub fn run(seed: u64) -> usize {
+    run_with_edges(seed, 0)
+}
+
+/// Like [`run`], with this many edge routers in addition.
+pub fn run_with_edges(seed: u64, edges: usize) -> usize {
     let mut network = Network::new(seed);
-    network.build();
+    network.build(edges);
     for _ in 0..network.random.between(0, 8) {
         network.add_random_sender(true);
         let pause = network.random.skewed(1, 1000);
@@ -50,15 +55,24 @@ pub fn run(seed: u64) -> usize {
 }
 
 impl Network {
-    fn build(&mut self) {
+    fn build(&mut self, edges: usize) {
         self.checks_invariants = self.random.percent(25);
         self.settings.flow_control = if self.random.percent(80) { FlowControl::Share } else { FlowControl::Capacity };
-        for router in 0..self.random.between(2, 8) {
+        for router in 0..self.random.between(2, if edges > 0 { 3 } else { 8 }) {
             let (shards, earlier) = (self.random.between(1, 3), self.random.below(router));
             self.add_router(shards as u16);
             self.connect_randomly([router as usize, earlier as usize]);
             let ends = [self.pick_router(), self.pick_router()];
             self.connect_randomly(ends);
+        }
+        let interiors = self.nodes.len() as u64;
+        for _ in 0..edges {
+            let shards = self.random.between(1, 3) as u16;
+            let edge = self.add_edge_router(shards);
+            for _ in 0..self.random.between(1, 2) {
+                let interior = self.random.below(interiors) as usize;
+                self.connect_randomly([edge, interior]);
+            }
         }
         for _ in 0..self.random.between(4, 14) {
             self.add_random_receiver();
@@ -81,7 +95,7 @@ impl Network {
     fn connect_randomly(&mut self, ends: [usize; 2]) {
         self.vary_connection();
         let cost = *self.random.pick(&[1, 1, 1, 2, 3, 100]);
-        if ends[0] != ends[1] {
+        if ends[0] != ends[1] && !self.edges.contains(&ends[1]) {
             self.connect(ends, cost);
         }
     }
@@ -140,7 +154,15 @@ impl Network {
         }
     }
 
+    /// Returns the interior router through which a router's clients reach the network, or else the router itself.
+    fn interior_of(&self, router: usize) -> usize {
+        self.nodes[router].uplink().unwrap_or(router)
+    }
+
     fn link_cost(&self, from: usize, to: usize) -> u32 {
+        if self.edges.contains(&from) || self.edges.contains(&to) {
+            return if self.interior_of(from) == self.interior_of(to) { 0 } else { UNREACHABLE };
+        }
         let direct = self.links.iter().filter(|link| link.ends == [from, to] || link.ends == [to, from]);
         direct.map(|link| link.cost).min().unwrap_or(if from == to { 0 } else { UNREACHABLE })
     }
@@ -160,7 +182,15 @@ impl Network {
 
     fn check_routes(&self, distances: &[Vec<u32>]) {
         for (from, table) in self.nodes.iter().map(|node| node.routes()).enumerate() {
-            for to in (0..self.nodes.len()).filter(|to| *to != from) {
+            if self.edges.contains(&from) {
+                assert_eq!(
+                    self.nodes[from].uplink().is_some(),
+                    self.links.iter().any(|link| link.ends[0] == from),
+                    "uplink of R{from}"
+                );
+                continue;
+            }
+            for to in (0..self.nodes.len()).filter(|to| *to != from && !self.edges.contains(to)) {
                 let route = table.index_of(&format!("R{to}")).and_then(|index| table.route(index));
                 assert_eq!(
                     route.map_or(UNREACHABLE, |route| route.cost),
@@ -226,7 +256,11 @@ impl Network {
                     continue;
                 };
                 let cost: u32 = receipt.trace.windows(2).map(|hop| self.link_cost(hop[0], hop[1])).sum();
-                assert_eq!((receipt.trace[0], cost), (*ingress, costs[client.router]), "path: {context:?}");
+                assert_eq!(
+                    (receipt.trace[0], cost),
+                    (self.interior_of(*ingress), costs[client.router]),
+                    "path: {context:?}"
+                );
                 assert!(latest.insert(&receipt.trace, receipt.sequence) < Some(receipt.sequence), "order: {context:?}");
                 let has_closer = self.reachable_receivers(sender, costs).any(|other| costs[other.router] < cost);
                 assert!(!(has_closer && sender.address.starts_with("closest")), "not the closest: {context:?}");

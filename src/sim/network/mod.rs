@@ -11,13 +11,13 @@ mod socket;
 
 pub use autolinks::run_autolinks;
 pub use client::{Client, Receipt, Receiver, Sender};
-pub use faults::run;
+pub use faults::{run, run_with_edges};
 pub use routed_links::run_link_routes;
 
 use super::random::Random;
 use crate::dispatch::Profile;
 use crate::engine;
-use crate::link::Role;
+use crate::link::{Mode, Role};
 use crate::routing::{AddressAttributes, AddressMatch, AddressRule, RouterSettings, Treatment};
 use crate::time::Time;
 use node::Node;
@@ -46,6 +46,8 @@ pub struct Network {
     pub checks_invariants: bool,
     pub clients: Vec<Client>,
     nodes: Vec<Node>,
+    /// The numbers of the nodes that are edge routers.
+    edges: Vec<usize>,
     links: Vec<Link>,
     random: Random,
     now: Time,
@@ -67,6 +69,7 @@ impl Network {
             checks_invariants: false,
             clients: Vec::new(),
             nodes: Vec::new(),
+            edges: Vec::new(),
             links: Vec::new(),
             random: Random::new(seed),
             now: Time::ZERO,
@@ -90,6 +93,11 @@ impl Network {
         self.nodes.len() - 1
     }
 
+    pub fn add_edge_router(&mut self, shards: u16) -> usize {
+        self.edges.push(self.nodes.len());
+        self.add_router(shards)
+    }
+
     fn start_node(&mut self, number: usize, shards: u16) -> Node {
         let settings = RouterSettings {
             router_id: format!("R{number}"),
@@ -97,16 +105,17 @@ impl Network {
             memory: Default::default(),
             ..self.settings.clone()
         };
-        Node::new(settings, shards, self.random.fork(), self.now)
+        let mode = if self.edges.contains(&number) { Mode::Edge } else { Mode::Interior };
+        Node::new(settings, mode, shards, self.random.fork(), self.now)
     }
 
-    /// Connects the first router to the second.
+    /// Connects the first router to the second, which must be an interior router.
     pub fn connect(&mut self, ends: [usize; 2], cost: u32) {
+        let role = if self.edges.contains(&ends[0]) { Role::Edge } else { Role::InterRouter };
         let sockets = Socket::pair(self.latency);
         self.links.push(Link { ends, cost, socket: sockets[0].clone() });
         for (router, socket) in ends.into_iter().zip(sockets) {
-            let profile =
-                Profile { role: Role::InterRouter, cost, is_connector: router == ends[0], ..Profile::default() };
+            let profile = Profile { role, cost, is_connector: router == ends[0], ..Profile::default() };
             self.nodes[router].add_connection(socket, profile, &self.engine, self.link_capacity, self.now);
         }
     }

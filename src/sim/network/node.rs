@@ -6,7 +6,7 @@ use crate::dispatch::link_route::{ContainerEvent, LinkRoute, Registry, Selector}
 use crate::dispatch::{Dispatch, Notification, Profile};
 use crate::engine;
 use crate::ids::{ConnectionId, ShardId};
-use crate::link::Mode;
+use crate::link::{Mode, Role};
 use crate::mesh::Parcel;
 use crate::network::{NetworkUpdate, RouteTable};
 use crate::routing::RouterSettings;
@@ -22,6 +22,8 @@ struct Shard {
     parcels: VecDeque<(ShardId, Parcel)>,
     updates: VecDeque<NetworkUpdate>,
     has_work: bool,
+    /// The earliest of the connections' timeouts.
+    timeout: Option<Time>,
 }
 
 impl Shard {
@@ -29,13 +31,21 @@ impl Shard {
         if self.has_work || !self.parcels.is_empty() || !self.updates.is_empty() || self.dispatch.has_more() {
             return Some(Time::ZERO);
         }
-        self.sockets.iter().filter_map(|(_, socket)| socket.deadline()).chain(self.dispatch.next_timeout()).min()
+        self.sockets
+            .iter()
+            .filter_map(|(_, socket)| socket.deadline())
+            .chain(self.dispatch.next_timeout())
+            .chain(self.timeout)
+            .min()
     }
 
     fn read(&mut self, id: ConnectionId, socket: &Socket, random: &mut Random, now: Time) {
         if socket.is_reset() {
             self.sockets.remove(id);
             return self.dispatch.closed(id, now);
+        }
+        if self.dispatch.connection_timeout(id).is_some_and(|at| at <= now) {
+            self.dispatch.handle_timeout(id, now);
         }
         while let Some(mut bytes) = self.dispatch.wants_input(id).then(|| socket.read(now)).flatten() {
             if bytes.len() > 1 && random.percent(10) {
@@ -47,6 +57,7 @@ impl Shard {
 
     fn write(&mut self, now: Time) {
         self.has_work = false;
+        self.timeout = self.sockets.iter().filter_map(|(id, _)| self.dispatch.connection_timeout(id)).min();
         for (id, socket) in self.sockets.iter() {
             assert!(!self.dispatch.is_finished(id), "the router closed a healthy connection");
             self.has_work |= !socket.is_writable();
@@ -75,10 +86,10 @@ impl Drop for Node {
 }
 
 impl Node {
-    pub fn new(settings: RouterSettings, shards: u16, random: Random, now: Time) -> Node {
+    pub fn new(settings: RouterSettings, mode: Mode, shards: u16, random: Random, now: Time) -> Node {
         let shard = |number| {
             let mut dispatch = Dispatch::new(settings.clone(), ShardId(number), shards, false, now);
-            dispatch.set_mode(Mode::Interior);
+            dispatch.set_mode(mode);
             dispatch.set_moves(settings.seed & 1 == 0);
             Shard {
                 dispatch,
@@ -86,6 +97,7 @@ impl Node {
                 parcels: VecDeque::new(),
                 updates: VecDeque::new(),
                 has_work: false,
+                timeout: None,
             }
         };
         let topology = Topology::new(Settings::new(&settings.router_id, now.0), now);
@@ -113,6 +125,11 @@ impl Node {
         self.shards.iter().map(|shard| shard.dispatch.routed_halves()).sum()
     }
 
+    /// Returns the number of the router that an edge's active uplink leads to.
+    pub fn uplink(&self) -> Option<usize> {
+        self.shards[0].dispatch.uplink_container()?.strip_prefix('R')?.parse().ok()
+    }
+
     pub fn routes(&self) -> &RouteTable {
         self.topology.routes()
     }
@@ -135,7 +152,8 @@ impl Node {
     ) {
         let (container_id, memory) = (self.settings.router_id.clone(), self.settings.memory.clone());
         let settings = Arc::new(profile.engine_settings(engine::Settings { container_id, memory, ..engine.clone() }));
-        let number = self.random.below(self.shards.len() as u64) as usize;
+        let is_uplink = profile.role == Role::Edge && profile.is_connector;
+        let number = if is_uplink { 0 } else { self.random.below(self.shards.len() as u64) as usize };
         let shard = &mut self.shards[number];
         let id = shard.sockets.insert(socket);
         shard.has_work = true;
@@ -169,7 +187,8 @@ impl Node {
         if self.topology.poll_timeout() <= now {
             self.topology.handle_timeout(now);
         }
-        while let Some(update) = self.topology.poll_update() {
+        let is_interior = self.shards[0].dispatch.router().mode() == Mode::Interior;
+        while let Some(update) = self.topology.poll_update().filter(|_| is_interior) {
             match update.shard() {
                 Some(shard) => self.shards[usize::from(shard.0)].updates.push_back(update),
                 None => self.shards.iter_mut().for_each(|shard| shard.updates.push_back(update.clone())),
@@ -245,7 +264,11 @@ impl Node {
     pub fn remains(&self) -> [usize; 3] {
         let routers = self.shards.iter().map(|shard| shard.dispatch.router());
         routers.fold([0; 3], |[deliveries, addresses, links], router| {
-            let mobile = router.address_views().filter(|(_, address)| address.key().starts_with('M')).count();
+            // An edge keeps its links to service addresses, which contain a dollar sign.
+            let mobile = router
+                .address_views()
+                .filter(|(_, address)| address.key().starts_with('M') && !address.key().contains('$'))
+                .count();
             [
                 deliveries + router.deliveries_len(),
                 addresses + mobile,

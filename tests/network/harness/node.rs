@@ -81,6 +81,18 @@ impl Node {
         Node::start(program, "interior", id, &connectors)
     }
 
+    /// Starts an edge router and waits until one of its uplinks is active.
+    pub fn edge(program: Program, id: &str, uplinks: &[&Node]) -> Node {
+        let connectors: String = uplinks.iter().map(|node| connector(node.edge_port, "edge")).collect();
+        let node = Node::start(program, "edge", id, &connectors);
+        node.wait_for_log("to interior established");
+        node
+    }
+
+    pub fn resident_kib(&self) -> u64 {
+        self.query("router")[0]["residentMemory"].as_u64().unwrap() / 1024
+    }
+
     /// Kills the process, if there is one, and starts `program` with the same configuration.
     pub fn restart(&mut self, program: Program) {
         self.kill();
@@ -165,7 +177,18 @@ impl Drop for Node {
         let _ = std::fs::remove_dir_all(&self.directory);
         if exit.is_some() || std::thread::panicking() {
             let is_routine = |line: &str| {
-                ["Link attached", "Link detached", "Connection Opened"].iter().any(|text| line.contains(text))
+                [
+                    "Link attached",
+                    "SERVER (notice)",
+                    "Version",
+                    "Sizing",
+                    "backend",
+                    "Container Name",
+                    "Link detached",
+                    "Connection Opened",
+                ]
+                .iter()
+                .any(|text| line.contains(text))
             };
             let lines: Vec<&str> = log.lines().filter(|line| !is_routine(line)).collect();
             eprintln!("-- log of {} --\n{}", self.id, lines[lines.len().saturating_sub(12)..].join("\n"));

@@ -21,6 +21,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 const CREDIT: u32 = 250;
+/// qdrouterd sends its next heartbeat only after a new flow. With little credit, the engine never holds one back.
+const QDROUTERD_CREDIT: u32 = 2;
 /// The rest of a longer message is discarded.
 const MESSAGE_BYTES_MAX: usize = ADDRESS_BYTES_MAX + 1024;
 /// A peer that leaves reports on more addresses than this unread is disconnected.
@@ -52,7 +54,8 @@ impl Channel {
         (self.links[direction as usize], self.is_ringway) = (Some(link), is_ringway);
         if direction == Direction::Incoming {
             self.partial.clear();
-            engine.grant(link, CREDIT, false);
+            let carries_reports = is_ringway || engine.link_name(link) == Some(super::TRACKING_ADDRESS);
+            engine.grant(link, if carries_reports { CREDIT } else { QDROUTERD_CREDIT }, false);
         }
     }
 

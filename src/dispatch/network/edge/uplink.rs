@@ -66,6 +66,12 @@ impl Dispatch {
         self.set_link_route_uplink(uplink, now);
     }
 
+    /// Returns the id of the interior router, if the active uplink is on this shard.
+    #[cfg(feature = "sim")]
+    pub(crate) fn uplink_container(&self) -> Option<&str> {
+        self.peers.iter().flatten().find(|peer| peer.is_uplink()).map(|peer| &*peer.facts.container)
+    }
+
     /// Activates the oldest standby connection, unless an uplink is active.
     pub(super) fn activate_uplink(&mut self, now: Time) {
         if self.router.uplink().is_some() {

@@ -1,0 +1,54 @@
+#!/usr/bin/python3
+"""Start three routers in a line, and show work spilling over from a local consumer to a remote one.
+
+Needs python3-qpid-proton. The routers' configurations are in spillover/.
+"""
+
+from proton import Message
+from proton.utils import BlockingConnection
+from routers import TIMEOUT_SECONDS, Routers, wait_until
+
+ADDRESS = "work"
+BATCHES = 4
+BATCH_SIZE = 10
+
+
+def connect(routers: Routers, name: str) -> BlockingConnection:
+    connection = BlockingConnection(routers.urls[name], timeout=TIMEOUT_SECONDS)
+    routers.callback(connection.close)
+    return connection
+
+
+def figure(routers: Routers, name: str, attribute: str) -> int:
+    return sum(row[attribute] for row in routers.entities(name, "--address") if row["name"] == f"M0{ADDRESS}")
+
+
+def show_distribution(routers: Routers, sent: int) -> None:
+    def held() -> list[int]:
+        return [figure(routers, name, "deliveriesEgress") for name in ("west", "east")]
+
+    wait_until("the jobs have arrived", lambda: sum(held()) == sent)
+    local, remote = held()
+    print(f"{sent} jobs: {local} at west, {remote} at east")
+
+
+def main() -> None:
+    with Routers() as routers:
+        routers.start("spillover")
+        west, east = connect(routers, "west"), connect(routers, "east")
+        consumers = [connection.create_receiver(ADDRESS, credit=100) for connection in (west, east)]
+        wait_until("west knows the remote consumer", lambda: figure(routers, "west", "remoteCount"))
+        route = next(node for node in routers.entities("west", "--nodes") if node["id"] == "east")
+        print(f"west reaches east through {route['nextHop']} at cost {route['cost']}")
+        print(f"{len(consumers)} consumers take jobs and finish none")
+
+        sender = west.create_sender(ADDRESS, name="jobs").link
+        for batch in range(1, BATCHES + 1):
+            for _ in range(BATCH_SIZE):
+                sender.send(Message(body="job"))
+            west.wait(lambda: sender.queued == 0 and west.conn.transport.pending() == 0)
+            show_distribution(routers, batch * BATCH_SIZE)
+
+
+if __name__ == "__main__":
+    main()
