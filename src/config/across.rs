@@ -164,10 +164,9 @@ fn one_of(section: &Checked, first: &str, second: &str, report: &mut Report) {
 
 fn auto_link(section: &Checked, report: &mut Report) {
     one_of(section, "containerId", "connection", report);
-    if section
-        .text("address")
-        .is_some_and(|text| text.trim_matches(['/', '.']).is_empty() || text.len() > crate::limits::ADDRESS_BYTES_MAX)
-    {
+    let is_invalid =
+        |text: &str| text.trim_matches(['/', '.']).is_empty() || text.len() > crate::limits::ADDRESS_BYTES_MAX;
+    if matches!(section.stated("address"), Some(Value::Text(text)) if is_invalid(text)) {
         section.error("address", "address: must not be empty or longer than 2048 bytes", report);
     }
     let is_fallback = section.stated("fallback") == Some(&Value::Boolean(true));

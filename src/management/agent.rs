@@ -364,7 +364,11 @@ impl Agent {
             return Err(not_allowed("CREATE", entity_type));
         }
         let attributes = change::accept(entity_type, body, |attribute| attribute.can_create, "set", "CREATE")?;
-        if name.as_ref().is_some_and(|name| self.store.by_name(Some(kind), name).is_some()) {
+        // Addresses, link routes and autolinks may share a name.
+        let conflicts = |other: &Entity| {
+            other.kind == kind || !(entity_type.has_nulls() && self.schema.get(other.kind).has_nulls())
+        };
+        if name.as_ref().and_then(|name| self.store.by_name(Some(kind), name)).is_some_and(conflicts) {
             return Err(refuse(Status::BadRequest, "Name conflicts with an existing entity"));
         }
         let most = if entity_type.short == "listener" { limits::LISTENERS_MAX } else { limits::ENTITIES_MAX };

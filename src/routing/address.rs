@@ -139,6 +139,13 @@ impl Address {
         !waits && !self.has_hops() && self.drains == 0 && is_timed && self.credit.is_content()
     }
 
+    /// Whether waiting deliveries are held back until the senders have answered a drain. They then leave together with
+    /// the answer, so a message that a client sends in response to the last of them is not counted into the drain.
+    #[inline]
+    pub fn is_collecting(&self) -> bool {
+        self.drains > 0 && self.drains as usize == self.consumers.len() && self.credit.expects_more()
+    }
+
     pub fn name(&self) -> Name<'_> {
         Name { class: self.class, phase: self.phase, rest: &self.rest }
     }

@@ -133,7 +133,7 @@ impl Router {
     #[inline]
     pub(crate) fn destination(&mut self, link: LinkId, to: &str) -> Option<AddressId> {
         let envelope = *self.links.get(link)?.sender()?.envelope();
-        self.resolve(Some(to), &envelope).ok()
+        self.resolve(Some(to), &envelope).ok().filter(|id| !self.may_divert(Some(*id), &envelope))
     }
 
     fn resolve_or_divert(&mut self, to: Option<&str>, envelope: &Envelope) -> Result<AddressId, State> {

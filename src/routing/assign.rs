@@ -81,7 +81,7 @@ impl Router {
         }
         let address = self.addresses.get(id)?;
         let multicast = address.treatment == Treatment::Multicast;
-        if !multicast && address.waiting.is_empty() {
+        if !multicast && (address.waiting.is_empty() || address.is_collecting()) {
             return None;
         }
         // The best candidate whose session takes deliveries. Others are set aside on the way, until it does.

@@ -93,7 +93,7 @@ impl Router {
         let envelope = self.links.get(inlet.link)?.sender()?.envelope();
         let (settled, path) = (inlet.settled || envelope.is_presettled, envelope.path);
         let address = self.addresses.get_mut(address_id)?;
-        if !address.waiting.is_empty() || address.treatment == Treatment::Multicast {
+        if !address.waiting.is_empty() || address.treatment == Treatment::Multicast || address.is_collecting() {
             return None;
         }
         // What goes settled is outstanding nowhere, so it can't even out anything.

@@ -127,7 +127,7 @@ impl Router {
         // Whatever could move has moved.
         let waits =
             if address.treatment == Treatment::Multicast { !queue.is_empty() } else { !address.waiting.is_empty() };
-        hold!(!(waits && can), "{id:?}: has room, and something waits");
+        hold!(!(waits && can) || address.is_collecting(), "{id:?}: has room, and something waits");
         hold!(consumer.blocked == (consumer.parked || consumer.busy.is_some()), "{id:?}: blocked, or not");
         hold!(!consumer.drained_due || consumer.busy.is_some(), "{id:?}: its drain is forgotten");
         let room = address.credit.consumer_room(consumer.slot);
@@ -149,7 +149,7 @@ impl Router {
             hold!(record.address == id && record.stage == Stage::Waiting, "delivery {slot} doesn't wait here");
             hold!(address.can_deliver(self.path_of(*slot)), "delivery {slot} has nowhere to go");
             hold!(!address.leads_only_to(self.source_of(*slot)), "delivery {slot} could only return");
-            let choice = address.choose(&self.links, self.path_of(*slot), 1);
+            let choice = address.choose(&self.links, self.path_of(*slot), 1).filter(|_| !address.is_collecting());
             hold!(choice.is_none_or(|(link, _)| self.is_echo(*slot, link)), "delivery {slot} could go, and waits");
         }
         hold!(waiting.is_empty() || !address.consumers.is_empty(), "{}: waiting for nobody", address.rest);

@@ -183,7 +183,7 @@ impl Router {
         }
         let address_id = *self.work.front()?;
         let address = self.addresses.get_mut(address_id)?;
-        if address.waiting.is_empty() {
+        if address.waiting.is_empty() || address.is_collecting() {
             return (address.treatment == Treatment::Multicast)
                 .then(|| self.assign_copies(address_id, items, payloads, takes))?;
         }

@@ -199,9 +199,17 @@ fn a_drain_asks_the_senders_and_is_answered_when_they_have_nothing() {
     bench.router.credit(consumer, 7, 9, true, bench.now);
     assert_eq!(bench.take(), [Out::Drain(sender)]);
     bench.send(sender, 0, true, "a");
-    assert_eq!(bench.take(), [Out::Send(consumer, "a".into(), true, true), Out::Released(1)]);
+    assert_eq!(bench.take(), []);
     bench.router.sender_drained(sender, u32::MAX, bench.now);
-    assert_eq!(bench.take(), [Out::Credit(sender, 10), Out::Drained(consumer)]);
+    assert_eq!(
+        bench.take(),
+        [
+            Out::Send(consumer, "a".into(), true, true),
+            Out::Credit(sender, 10),
+            Out::Drained(consumer),
+            Out::Released(1)
+        ]
+    );
     // One that doesn't answer is waited for a while.
     let sender = bench.sender(connection, "q");
     bench.take();

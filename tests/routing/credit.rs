@@ -304,12 +304,11 @@ fn a_drain_that_is_said_again_has_one_answer() {
         }
         assert_eq!(bench.asked, senders, "each is asked once");
         bench.send(senders[0], 0, true, "last");
-        assert_eq!(bench.take(), [Out::Send(consumer, "last".into(), true, true)]);
         for sender in senders {
             assert_eq!(bench.take(), []);
             bench.router.sender_drained(sender, u32::MAX, bench.now);
         }
-        assert_eq!(bench.take(), [Out::Drained(consumer)]);
+        assert_eq!(bench.take(), [Out::Send(consumer, "last".into(), true, true), Out::Drained(consumer)]);
         bench.now = bench.now + bench.router.settings().drain_wait;
         bench.router.handle_timeout(bench.now);
         assert_eq!(bench.take(), []);

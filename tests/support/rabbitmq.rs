@@ -8,7 +8,9 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-const DEBIAN_SERVER: &str = "/usr/lib/rabbitmq/bin/rabbitmq-server";
+fn installed(path: &str) -> PathBuf {
+    program().ancestors().nth(2).expect("the target directory").join(path)
+}
 
 pub struct RabbitMq {
     pub port: u16,
@@ -23,8 +25,7 @@ impl RabbitMq {
     /// Starts a broker with these durable queues.
     pub fn start(queues: &[String]) -> RabbitMq {
         let port = free_port();
-        let prefix = program().ancestors().nth(2).map(|target| target.join("rabbitmq"));
-        let prefix = prefix.filter(|prefix| prefix.join("bin/rabbitmq-server").exists());
+        let prefix = Some(installed("rabbitmq")).filter(|prefix| prefix.join("bin/rabbitmq-server").exists());
         let directory = std::env::temp_dir().join(format!("ringway-rabbitmq-{}-{port}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         let queue = |name| json!({"name": name, "vhost": "/", "durable": true, "auto_delete": false, "arguments": {}});
@@ -58,10 +59,10 @@ impl RabbitMq {
     pub fn restart(&mut self) {
         self.kill();
         let bin = self.prefix.as_ref().map_or("/usr/bin".into(), |prefix| prefix.join("bin"));
-        let server = self
-            .prefix
-            .as_ref()
-            .map_or(DEBIAN_SERVER.into(), |prefix| prefix.join("lib/rabbitmq/sbin/rabbitmq-server"));
+        let server =
+            self.prefix.as_ref().map_or(installed("rabbitmq-debian/usr/lib/rabbitmq/bin/rabbitmq-server"), |prefix| {
+                prefix.join("lib/rabbitmq/sbin/rabbitmq-server")
+            });
         let (mapper_port, log) = (free_port(), File::create(self.directory.join("log")).unwrap());
         for program in [bin.join("epmd"), server] {
             let mut command = Command::new(&program);
@@ -79,6 +80,7 @@ impl RabbitMq {
                 .env("RABBITMQ_CONFIG_FILE", self.directory.join("rabbitmq.conf"))
                 .env("RABBITMQ_ENABLED_PLUGINS_FILE", self.directory.join("plugins"))
                 .env("RABBITMQ_MNESIA_BASE", self.directory.join("data"))
+                .env("RABBITMQ_CONF_ENV_FILE", self.directory.join("absent"))
                 .env("RABBITMQ_LOG_BASE", &self.directory)
                 .env("RABBITMQ_LOGS", "-");
             command.current_dir(&self.directory).process_group(0).stdin(Stdio::null());

@@ -105,6 +105,12 @@ impl Router {
         active
     }
 
+    /// Whether an anonymous link's message needs [`Self::divert_anonymous`], which the batch path does not call.
+    #[inline]
+    pub(in crate::routing) fn may_divert(&self, primary: Option<AddressId>, envelope: &Envelope) -> bool {
+        self.settings.rules.has_phases() && !primary.is_some_and(|id| self.has_consumer(id, envelope.path))
+    }
+
     /// Returns the fallback address for an anonymous link's message, if `primary` cannot deliver it and that one can.
     #[inline]
     pub(in crate::routing) fn divert_anonymous(
@@ -113,7 +119,7 @@ impl Router {
         to: Option<&str>,
         envelope: &Envelope,
     ) -> Option<AddressId> {
-        if !self.settings.rules.has_phases() || primary.is_some_and(|id| self.has_consumer(id, envelope.path)) {
+        if !self.may_divert(primary, envelope) {
             return None;
         }
         let name = name::parse(to?, &self.settings.router_id)?.with_phase(envelope.phase.unwrap_or(0));

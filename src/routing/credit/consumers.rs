@@ -199,6 +199,10 @@ impl Anycast {
         self.consumers.get(slot as usize)
     }
 
+    pub(super) fn room(&self) -> u64 {
+        self.room
+    }
+
     /// Σ (room + slack).
     #[inline]
     pub(super) fn budget(&self) -> i64 {

@@ -597,6 +597,12 @@ impl AddressCredit {
         self.next_grant()
     }
 
+    /// Anycast: whether a drain waits for senders and has room for more than the deliveries that wait.
+    pub(crate) fn expects_more(&self) -> bool {
+        let has_room = matches!(&self.consumers, Consumers::Anycast(all) if all.room() > self.senders.waiting);
+        has_room && self.drains.length(DRAINED) == 0 && self.senders.are_asked()
+    }
+
     /// The next consumer whose drain is to be answered; its credit is then 0. To be polled when deliveries
     /// that wait were assigned and [`Self::poll_grant`] has nothing more.
     pub fn poll_drained(&mut self) -> Option<ConsumerSlot> {
@@ -605,8 +611,7 @@ impl AddressCredit {
             None => {
                 let slot = self.drains.first(DRAINING)?;
                 let starved = self.has_window() && self.senders.needs.length(need::STARVED) > 0;
-                let asked = self.senders.asks.length(ask::PENDING) + self.senders.asks.length(ask::ASKED) > 0;
-                if starved || asked || self.senders.waiting > 0 {
+                if starved || self.senders.are_asked() || self.senders.waiting > 0 {
                     return None;
                 }
                 slot

@@ -386,6 +386,11 @@ impl Senders {
         }
     }
 
+    /// Whether a sender has yet to answer a drain.
+    pub fn are_asked(&self) -> bool {
+        self.asks.length(ask::PENDING) + self.asks.length(ask::ASKED) > 0
+    }
+
     /// Records that a sender was sent the drain flag.
     pub fn asked(&mut self, slot: u32) {
         self.asks.push(ask::ASKED, slot);
