@@ -3,6 +3,7 @@
 import sys
 from contextlib import ExitStack
 from dataclasses import dataclass
+from subprocess import SubprocessError
 
 import report
 from common import cpu_of, latency_of, median, save, throughput_of
@@ -13,6 +14,8 @@ PERCENTILES = {"p50": "p50", "p90": "p90", "p99": "p99", "p99_9": "p99.9"}
 # Offered rates, as fractions of the slowest peer's capacity and of each other peer's.
 FRACTIONS_OF_SLOWEST = (0.1, 0.25, 0.5, 0.8)
 FRACTIONS_OF_OTHERS = (0.25, 0.5, 0.8)
+# Time allowed for a run to connect and to drain.
+GRACE_SECONDS = 40
 Runs = dict[str, list[Figures]]
 
 
@@ -22,19 +25,32 @@ class Comparison:
     rounds: int
     seconds: float
 
-    def _interleave(self, targets: dict[str, Target], arguments: list[str]) -> Runs:
-        timing = ["--duration", str(self.seconds), "--warm-up", str(min(1, self.seconds / 3))]
-        runs: Runs = {name: [] for name in targets}
-        for target in targets.values():
-            # The first messages pay for route computation and lazily loaded code.
-            target.measure([*arguments, "--count", "50"])
-        for _ in range(self.rounds):
-            for name, target in targets.items():
-                figures = target.measure([*arguments, *timing])
-                if figures["lost"] or not figures["messages"]:
-                    print(f"  {name}: {figures['lost']} lost, {figures['messages']} measured", file=sys.stderr)
-                runs[name].append(figures)
+    def _interleave(self, targets: dict[str, Target], loads: dict[str, str], rounds: int) -> Runs:
+        """Run each peer's load in turn. A peer whose load fails is left out."""
+        runs: Runs = {name: [] for name in loads}
+        for _ in range(rounds):
+            for name in list(runs):
+                try:
+                    runs[name].append(targets[name].measure(loads[name].split(), 4 * self.seconds + GRACE_SECONDS))
+                except SubprocessError as error:
+                    print(f"  {name} is left out: {type(error).__name__}", file=sys.stderr)
+                    del runs[name]
         return runs
+
+    def _measure(self, targets: dict[str, Target], loads: dict[str, str]) -> Runs:
+        runs = self._interleave(targets, loads, self.rounds)
+        for name, figures in runs.items():
+            if lost := sum(run["lost"] for run in figures):
+                print(f"  {name}: {lost} messages did not arrive", file=sys.stderr)
+        return runs
+
+    def _saturate(self, targets: dict[str, Target], shape: Shape) -> Runs:
+        """Measure fixed numbers of messages to the end. A time window would charge a peer for those it has queued."""
+        # The first run pays for route computation and lazily loaded code. The second finds the number.
+        ready = self._interleave(targets, dict.fromkeys(targets, f"{shape.load} --count 50"), 1)
+        trial = dict.fromkeys(ready, f"{shape.load} --duration {self.seconds} --warm-up 0")
+        counts = {name: max(runs[0]["sent"], 50) for name, runs in self._interleave(targets, trial, 1).items()}
+        return self._measure(targets, {name: f"{shape.load} --count {count}" for name, count in counts.items()})
 
     def cpu(self, shapes: list[Shape]) -> None:
         """Measure CPU time per message under saturation."""
@@ -42,7 +58,7 @@ class Comparison:
         for shape in shapes:
             print(shape.title, file=sys.stderr)
             with ExitStack() as stack:
-                results[shape.title] = self._interleave(start_all(self.peers, shape, stack), shape.load.split())
+                results[shape.title] = self._saturate(start_all(self.peers, shape, stack), shape)
         path = save("shapes", {"figures": results})
         first, *others = self.peers
         rows, rates = [], []
@@ -65,17 +81,18 @@ class Comparison:
     def _sweep(self, shape: Shape) -> tuple[dict[str, float], dict[int, Runs]]:
         """Return each peer's capacity, and the runs at each offered rate of the peers that can sustain it."""
         with ExitStack() as stack:
-            targets, arguments = start_all(self.peers, shape, stack), shape.load.split()
-            floods = self._interleave(targets, arguments)
+            targets = start_all(self.peers, shape, stack)
+            floods = self._saturate(targets, shape)
             capacity = {name: median(runs, throughput_of) for name, runs in floods.items()}
             ranked = sorted(filter(None, capacity.values()))
             rates = {round(most * part) for most in ranked[:1] for part in FRACTIONS_OF_SLOWEST}
             rates |= {round(most * part) for most in ranked[1:] for part in FRACTIONS_OF_OTHERS}
+            # The load polls, so that its own wake-ups are not measured.
+            load = f"{shape.load} --duration {self.seconds} --warm-up {min(1, self.seconds / 3)} --busy-poll 1000"
             sweep = {}
             for rate in sorted(rates):
-                able = {name: target for name, target in targets.items() if rate < capacity[name]}
-                # The load polls, so that its own wake-ups are not measured.
-                sweep[rate] = self._interleave(able, [*arguments, "--rate", str(rate), "--busy-poll", "1000"])
+                able = [name for name, most in capacity.items() if rate < most]
+                sweep[rate] = self._measure(targets, dict.fromkeys(able, f"{load} --rate {rate}"))
             return capacity, sweep
 
     def latency(self, shapes: list[Shape]) -> None:

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from common import FLOOR, LOAD_CORES, ROUTER, ROUTER_CORES, free_port, load, pinned
+from common import FLOOR, LOAD_CORES, ROUTER, ROUTER_CORES, free_port, pinned
 from shapes import Setup, Shape
 
 START_SECONDS = 120
@@ -31,8 +31,15 @@ class Target:
     pids: list[int]
     options: list[str] = field(default_factory=list)
 
-    def measure(self, arguments: list[str]) -> Figures:
-        figures: Figures = load(self.url, [*self.options, *arguments], ",".join(map(str, self.pids)))
+    def measure(self, arguments: list[str], timeout: float | None = None) -> Figures:
+        """Run one load. Raise SubprocessError if it fails or does not end within `timeout` seconds."""
+        command = [ROUTER, "load", "--json", "--quiet", "--bus", self.url, *self.options, *arguments]
+        if "--receiver-bus" in self.options:
+            # The network may still be withdrawing the previous run's address.
+            command += ["--address", f"load.{time.monotonic_ns()}-"]
+        if self.pids:
+            command += ["--router-pid", ",".join(map(str, self.pids))]
+        figures: Figures = json.loads(subprocess.check_output(pinned(LOAD_CORES, command), timeout=timeout))
         return figures
 
 

@@ -32,6 +32,7 @@ SHAPES = {
     "pair": Shape("One pair", relay=True),
     "epoll": Shape("One pair, epoll", setup=Setup(epoll=True)),
     "fan-in": Shape("64 senders, one receiver", "--senders 64 --receivers 1"),
+    "fan-in-wide": Shape("64 senders, credit 10,000", "--senders 64 --receivers 1 --credit 10000"),
     "multicast": Shape("Multicast to 8, per copy", "--senders 1 --receivers 8 --copies 8", Setup(multicast=True)),
     "annotated": Shape("stripAnnotations: no", setup=Setup(annotations=True)),
     "jms": Shape("JMS headers and annotations", "--jms"),

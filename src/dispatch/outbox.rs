@@ -40,6 +40,8 @@ pub struct Outbox {
     bags: Vec<Bag>,
     /// Empty parcels of this shard's.
     empty: Vec<Parcel>,
+    /// How many parcels of each list of empty ones keep their large buffers.
+    large_max: usize,
     memory: Arc<Memory>,
     pub notes_sent: u64,
     pub notes_received: u64,
@@ -49,7 +51,8 @@ impl Outbox {
     /// For so many shards.
     pub fn new(shards: u16, memory: Arc<Memory>) -> Outbox {
         let bags = (0..if shards > 1 { shards } else { 0 }).map(|_| Bag::default()).collect();
-        Outbox { bags, empty: Vec::new(), memory, notes_sent: 0, notes_received: 0 }
+        let large_max = (memory.cache_bytes_max() / usize::from(shards.max(1)) / PARCEL_BYTES_MAX).min(LARGE_EMPTY_MAX);
+        Outbox { bags, large_max, empty: Vec::new(), memory, notes_sent: 0, notes_received: 0 }
     }
 
     /// Tells a shard something.
@@ -136,7 +139,7 @@ impl Outbox {
     /// Takes a parcel back in that is done with. `notes`: the vector that was taken out of it.
     pub fn recycle(&mut self, from: ShardId, mut parcel: Parcel, notes: Vec<Note>) {
         while let Some(own) = parcel.pop_returned() {
-            keep(&mut self.empty, own);
+            keep(&mut self.empty, own, self.large_max);
         }
         let bytes = counted_bytes(&parcel);
         if bytes > 0 {
@@ -144,17 +147,17 @@ impl Outbox {
         }
         parcel.clear(notes);
         if let Some(bag) = self.bags.get_mut(usize::from(from.0)) {
-            keep(&mut bag.theirs, parcel);
+            keep(&mut bag.theirs, parcel, self.large_max);
         }
     }
 }
 
 /// Keeps an empty parcel among others, where there are few. (Another shard's are many when nothing is told it for long.) The last
 /// ones are used first.
-fn keep(empty: &mut Vec<Parcel>, parcel: Parcel) {
+fn keep(empty: &mut Vec<Parcel>, parcel: Parcel, large_max: usize) {
     if empty.len() < EMPTY_MAX {
         empty.push(parcel);
-        if let Some(place) = empty.len().checked_sub(LARGE_EMPTY_MAX + 1) {
+        if let Some(place) = empty.len().checked_sub(large_max + 1) {
             empty[place].shrink();
         }
     }

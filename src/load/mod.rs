@@ -40,6 +40,8 @@ use worker::Worker;
 const STOP_DEADLINE: Duration = Duration::from_secs(2);
 /// How long connecting and attaching may take, all together.
 const SETUP_DEADLINE: Duration = Duration::from_secs(60);
+/// The least time allowed for the receivers' addresses to reach the senders' router.
+const ROUTE_WAIT_MIN: Duration = Duration::from_secs(15);
 const CHUNK_BYTES: usize = 64 * 1024;
 const CHUNKS_KEPT_MAX: usize = 256;
 /// What a lane between two threads holds; nothing goes through one.
@@ -330,7 +332,10 @@ fn conduct(plan: &Plan, shared: &Shared, origin: Instant, watch: &mut impl FnMut
     // In a network, senders get credit only once their router has learnt of the receivers.
     let attached = Instant::now();
     let lacks_credit = || shared.senders_with_credit.load(Ordering::Relaxed) < plan.senders;
-    while shared.shape.receiver_dial.is_some() && lacks_credit() && attached.elapsed() < plan.patience {
+    while shared.shape.receiver_dial.is_some() && lacks_credit() {
+        if attached.elapsed() > plan.patience.max(ROUTE_WAIT_MIN) {
+            return Err(LoadError("the senders got no credit; is there a route to the receivers?".to_owned()));
+        }
         shared.check()?;
         std::thread::sleep(Duration::from_millis(1));
     }
