@@ -318,7 +318,7 @@ impl std::fmt::Debug for Range {
 }
 
 /// A message's bytes, or some of them: ranges in order. Of many, those in front may be empty, since they were taken off.
-#[derive(Clone, Default, Debug)]
+#[derive(Default, Debug)]
 pub struct Payload {
     ranges: SmallVec<[Range; 1]>,
 }
@@ -436,6 +436,17 @@ impl Payload {
             bytes.extend_from_slice(range.as_slice());
         }
         bytes
+    }
+}
+
+impl Clone for Payload {
+    #[inline]
+    fn clone(&self) -> Payload {
+        match self.ranges() {
+            // `SmallVec` clones through an iterator, which costs several times as much.
+            [range] => Payload { ranges: SmallVec::from_buf([range.clone()]) },
+            _ => Payload { ranges: self.ranges.clone() },
+        }
     }
 }
 

@@ -512,7 +512,11 @@ impl Dispatch {
                 let delivery = delivery.elsewhere(owner);
                 let waiting = Waiting::Send { delivery, message_format, settled, complete, payload };
                 return match find(&mut self.peers, id).and_then(|peer| peer.receiver(link)) {
-                    Some(_) => self.enqueue(id, link, waiting),
+                    Some(receiver) => {
+                        receiver.seen = receiver.seen.wrapping_add(1);
+                        receiver.waiting.push_back(waiting);
+                        self.advance(id, link)
+                    }
                     // The link ended meanwhile.
                     None => self.sent(id, owner, session, waiting.cost()),
                 };
@@ -595,9 +599,6 @@ impl Dispatch {
     fn enqueue(&mut self, id: ConnectionId, link: LinkHandle, waiting: Waiting) {
         let Some(peer) = find(&mut self.peers, id) else { return };
         let Some(receiver) = peer.receiver(link) else { return };
-        if let Waiting::Send { .. } = waiting {
-            receiver.seen = receiver.seen.wrapping_add(1);
-        }
         receiver.waiting.push_back(waiting);
         self.advance(id, link);
     }
@@ -697,8 +698,12 @@ impl Dispatch {
                 Some(Waiting::Drained { round }) if round == receiver.round => engine.drained(link),
                 Some(Waiting::Drained { .. }) | None => {}
             }
+            let is_done = receiver.waiting.is_empty();
             if let Some((owner, session, cost)) = whole {
                 self.sent(id, owner, session, cost);
+            }
+            if is_done {
+                return;
             }
         }
     }

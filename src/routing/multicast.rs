@@ -73,6 +73,7 @@ impl Router {
         if let Some(address) = self.addresses.get_mut(id) {
             address.credit.copied();
         }
+        self.push_work(id);
         if self.deliveries[message].copies.is_empty() {
             // Nobody takes it: the sender may try again, or nobody minds.
             self.turn_away(message, State::RELEASED);
@@ -127,12 +128,14 @@ impl Router {
         if let Some(Address { depth, rest, .. }) = self.addresses.get_mut(address_id) {
             depth.added(1, bytes, |edge| self.edges.raise(rest.clone(), edge));
         }
-        if let Some(consumer) = self.links.get_mut(link_id).and_then(|link| link.consumer_mut()) {
-            self.deliveries.push_back(By::Consumer, &mut consumer.queue, copy);
-            self.deliveries[copy].out_link = link_id;
-        }
+        let Some(consumer) = self.links.get_mut(link_id).and_then(|link| link.consumer_mut()) else { return };
+        let is_first = consumer.queue.is_empty();
+        self.deliveries.push_back(By::Consumer, &mut consumer.queue, copy);
+        self.deliveries[copy].out_link = link_id;
         self.queued(copy);
-        self.refresh(link_id);
+        if is_first {
+            self.refresh(link_id);
+        }
     }
 
     /// More of a message that streams, for each of its copies.
