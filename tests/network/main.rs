@@ -4,6 +4,7 @@
 mod support;
 
 mod bad_neighbors;
+mod balancing;
 mod connectors;
 #[cfg(feature = "sim")]
 mod convergence;
