@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 const CASES: u32 = 37;
 
 /// What isn't there can't fail. Who builds it makes its case a test.
-const NOT_APPLICABLE: [(u32, &str); 2] =
-    [(11, "AMQP over WebSocket: not served"), (26, "a client that vanishes from a link route: links aren't routed")];
+const NOT_APPLICABLE: [(u32, &str); 1] = [(11, "AMQP over WebSocket: not served")];
 
 /// Numbers of the tests of a file.
 fn cases(text: &str) -> BTreeSet<u32> {
