@@ -72,6 +72,8 @@ class Routers(ExitStack):
         wait_until(f"{name} starts", lambda: "Operational" in log.read_text() or process.poll() is not None)
         if process.poll() is not None:
             sys.exit(f"{name} did not start")
+        for place in re.findall(r"Listening for HTTP on (\S+)", log.read_text()):
+            print(f"Console: http://{place}/console/", file=sys.stderr)
 
     def _free_port(self, written: re.Match[str]) -> str:
         if written[0] not in self._ports:

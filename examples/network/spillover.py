@@ -4,7 +4,11 @@
 Needs python3-qpid-proton. The routers' configurations are in spillover/.
 """
 
-from proton import Message
+import argparse
+from contextlib import suppress
+from itertools import cycle
+
+from proton import Message, Timeout
 from proton.utils import BlockingConnection
 from routers import TIMEOUT_SECONDS, Routers, wait_until
 
@@ -32,7 +36,19 @@ def show_distribution(routers: Routers, sent: int) -> None:
     print(f"{sent} jobs: {local} at west, {remote} at east")
 
 
+def stay(*connections: BlockingConnection) -> None:
+    """Keep the connections alive until Ctrl-C."""
+    print("Press Ctrl-C to stop")
+    with suppress(KeyboardInterrupt):
+        for connection in cycle(connections):
+            with suppress(Timeout):
+                connection.wait(lambda: False, timeout=0.5)
+
+
 def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--stay", action="store_true", help="keep running, so that the console can be opened")
+    options = parser.parse_args()
     with Routers() as routers:
         routers.start("spillover")
         west, east = connect(routers, "west"), connect(routers, "east")
@@ -48,6 +64,8 @@ def main() -> None:
                 sender.send(Message(body="job"))
             west.wait(lambda: sender.queued == 0 and west.conn.transport.pending() == 0)
             show_distribution(routers, batch * BATCH_SIZE)
+        if options.stay:
+            stay(west, east)
 
 
 if __name__ == "__main__":
