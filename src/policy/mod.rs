@@ -13,6 +13,8 @@ mod addresses;
 mod admission;
 mod counters;
 mod hosts;
+#[cfg(test)]
+pub(crate) mod tests;
 mod vhost;
 
 pub(crate) use access::{Access, AddressBuffer, LinkRequest, Permissions};

@@ -12,6 +12,8 @@ mod channel;
 mod initiator;
 mod login;
 mod scram;
+#[cfg(test)]
+mod scram_tests;
 mod server;
 mod users;
 

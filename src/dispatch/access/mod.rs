@@ -193,3 +193,6 @@ impl Dispatch {
 fn connection_disallowed() -> Fault {
     Fault::connection(LIMIT_EXCEEDED, "connection disallowed by local policy")
 }
+
+#[cfg(test)]
+mod tests;
