@@ -154,8 +154,11 @@ impl Router {
         Some(())
     }
 
-    /// Call it when a link has attached. Does nothing unless the link is on an edge connection.
+    /// Call it when a link has attached. Does nothing unless the link is on an edge connection or an edge router.
     pub(in crate::routing) fn edge_link_attached(&mut self, link_id: LinkId, name: &str) -> Option<()> {
+        if self.uplink().is_some() {
+            return self.prepare_multicast(link_id);
+        }
         let link = self.links.get_mut(link_id)?;
         let (port, downlink) = (link.port, *self.network.edge_routers.connections.get(&link.port.connection)?);
         let Some(id) = link.address else { return downlink.map(|_| self.set_charging(link_id, Charging::AtOnce)) };

@@ -4,12 +4,13 @@
 //! Addresses of other routers always do. Nothing from the uplink returns there, because an edge has no transit hops.
 
 use super::Advertised;
-use crate::ids::AddressId;
+use crate::ids::{AddressId, LinkId};
 use crate::link::{Direction, Mode};
 use crate::network::{
     Capacity, DistributionHint, NeighborConnection, Route, RouteTable, RouterIndex, RouterSet, ROUTERS_MAX,
 };
 use crate::routing::attach::is_events;
+use crate::routing::link::End;
 use crate::routing::name::{Class, Name, FALLBACK_PHASE};
 use crate::routing::router::Router;
 use crate::routing::settings::Treatment;
@@ -111,6 +112,17 @@ impl Router {
             self.anonymous_sender_appeared(id);
             self.reconcile_hops(id);
         }
+    }
+
+    /// Opens the way upstream for a new multicast sender with local subscribers. They give it credit before the
+    /// interior's first report, and upstream subscribers would miss what it sends until then.
+    pub(super) fn prepare_multicast(&mut self, sender: LinkId) -> Option<()> {
+        let link = self.links.get(sender).filter(|link| matches!(link.end, End::Sender(_)))?;
+        let address = self.addresses.get(link.address?)?;
+        if address.treatment == Treatment::Multicast && address.senders.len() == 1 && address.local_consumers() > 0 {
+            self.prepare_uplink(Name::from_key(&address.name().key())?);
+        }
+        Some(())
     }
 
     fn make_upstream_address(&mut self, name: Name<'_>) -> Option<AddressId> {
