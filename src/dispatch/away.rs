@@ -536,7 +536,11 @@ impl Dispatch {
             return;
         }
         match what {
-            Decided::DisposeIncoming { wire, state, settled } => engine.dispose_incoming(wire, state, settled),
+            Decided::DisposeIncoming { wire, state, settled } => {
+                let outcome = state.as_ref().filter(|_| settled).map(|state| state.kind);
+                engine.dispose_incoming(wire, state, settled);
+                self.count_forwarded_outcomes(port, outcome, 1);
+            }
             Decided::DisposeOutgoing { wire, state, settled } => engine.dispose_outgoing(wire, state, settled),
             Decided::Detach(fault) => engine.detach(link, &fault),
             _ => {}

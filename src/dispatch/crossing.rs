@@ -7,7 +7,7 @@ use crate::ids::{ConnectionId, DeliveryId, LinkId, Port, SessionNumber, ShardId,
 use crate::mesh::parcel::cost_bytes;
 use crate::mesh::{Batch, BatchKind, Message, Outbound};
 use crate::network::NeighborConnection;
-use crate::outcome::State;
+use crate::outcome::{State, StateKind};
 use crate::payload::Payload;
 use crate::routing::Arrival;
 use crate::run::{Arrived, Settled};
@@ -222,12 +222,21 @@ impl Dispatch {
                     self.engine(port.connection).filter(|engine| engine.link_token(port.link).is_some())
                 {
                     engine.dispose_incoming_run(session, &settlements, &state);
+                    self.count_forwarded_outcomes(port, state.map(|state| state.kind), settlements.len() as u32);
                 }
             }
         }
         arrived.clear();
         settlements.clear();
         (self.crossing.arrived, self.crossing.settled) = (arrived, settlements);
+    }
+
+    /// Counts another shard's outcomes on an anonymous link of this one. A named link is counted by its owner.
+    #[inline]
+    pub(super) fn count_forwarded_outcomes(&mut self, port: Port, outcome: Option<StateKind>, count: u32) {
+        if let Some((link, kind)) = self.link_token(port.connection, port.link).zip(outcome) {
+            self.router.count_on_link(link, |counters| counters.outcomes(kind, count));
+        }
     }
 
     fn route_forwarded(

@@ -57,7 +57,8 @@ impl Router {
     pub(crate) fn forwarded_batch(&mut self, link_id: LinkId, count: u32, settled: bool, now: Time) {
         self.begin(now);
         let Some(link) = self.links.get_mut(link_id) else { return };
-        link.counters.arrived_run(count, settled);
+        let is_marked = link.sender().is_some_and(|sender| sender.envelope().is_presettled);
+        link.counters.arrived_run(count, settled || is_marked);
         if let Some(fixed) = link.fixed_credit_mut() {
             (0..count).for_each(|_| fixed.forwarded());
             if fixed.unused() == 0 {

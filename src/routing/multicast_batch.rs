@@ -1,7 +1,7 @@
 //! The batch path of multicast: copies leave a subscriber's queue, and are settled, several at a time.
 //!
 //! The result is that of `assign` and `receiver_disposition` on each copy. The subscriber's link, credit and engine are
-//! updated once per batch. Streamed or backlogged copies, and those for other routers, leave by the general path.
+//! updated once per batch. Streamed or backlogged copies, and those for edge routers, leave by the general path.
 
 use super::delivery::{
     By, Kind, Stage, COMPLETE, COUNTED, DEPTH, OUT_SETTLED, PRESETTLED, SENDING, SENT, SENT_SETTLED, SETTLED, STUCK,
@@ -26,9 +26,12 @@ impl Router {
         mut takes: impl FnMut(Outlet<'_>, &[Arrived], Payloads<'_>) -> usize,
     ) -> Option<Assigned> {
         let address = self.addresses.get_mut(id)?;
-        let link = self.links.get_mut(address.candidates.best()?)?;
+        let link_id = address.candidates.best()?;
+        let link = self.links.get_mut(link_id)?;
         let End::Consumer(consumer) = &mut link.end else { return None };
-        if consumer.is_hop || consumer.queue.is_empty() || self.connections.sessions[link.session_slot as usize].blocked
+        if consumer.is_hop != consumer.is_transit()
+            || consumer.queue.is_empty()
+            || self.connections.sessions[link.session_slot as usize].blocked
         {
             return None;
         }
@@ -36,12 +39,20 @@ impl Router {
         let (message_format, is_presettled) = (first.message_format, first.is(PRESETTLED));
         let settled = link.sender_settle_mode.settles(first.is(SETTLED));
         let flags = COMPLETE | DEPTH | first.flags & (SETTLED | PRESETTLED);
-        let outlet = Outlet { port: link.port, label: None };
+        let label = consumer.is_hop.then(|| super::Label {
+            targets: self.network.targets(consumer.queue.head),
+            ..address.label_for(None, first.is(SETTLED) && !settled)
+        });
+        let (port, outlet) = (link.port, Outlet { port: link.port, label });
         let most = consumer.room().min(consumer.told_room.max(1)) as usize;
         for slot in self.deliveries.list(By::Consumer, &consumer.queue).take(most.min(RUN_MAX)) {
             let copy = &self.deliveries[slot];
             let is_contiguous = matches!(copy.payload.ranges(), [range] if range.len() as u64 == copy.bytes);
-            if copy.flags & !STUCK != flags || copy.message_format != message_format || !is_contiguous {
+            if copy.flags & !STUCK != flags
+                || copy.message_format != message_format
+                || !is_contiguous
+                || label.is_some_and(|label| label.targets != self.network.targets(slot))
+            {
                 break;
             }
             items.push(Arrived {
@@ -63,6 +74,10 @@ impl Router {
         link.counters.arrived_run(count, is_presettled);
         address.counters.egress += u64::from(count);
         self.totals.egress += u64::from(count);
+        if consumer.is_hop {
+            address.hop_took(link_id, count);
+            self.network.transit.sent += u64::from(count);
+        }
         address.credit.consumer_assigned_run(consumer.slot, count, settled);
         consumer.took(address, count, !consumer.queue.is_empty(), self.now);
         for item in items.iter() {
@@ -72,7 +87,7 @@ impl Router {
             payloads.push(std::mem::take(&mut copy.payload));
         }
         items.iter().for_each(|item| self.sent(item.delivery.index));
-        Some(Assigned { port: outlet.port, message_format, settled })
+        Some(Assigned { port, message_format, settled })
     }
 
     /// Ends the leading `items` that are fully sent copies of one subscriber, and returns their number. Call it when
@@ -97,6 +112,9 @@ impl Router {
         address.candidates.settled(consumer.candidate, count as u32);
         address.credit.consumer_settled_run(consumer.slot, count as u32);
         consumer.replenish_edge(address, link.counters.deliveries, self.now);
+        if consumer.is_hop {
+            self.replenish_hops(address_id);
+        }
         self.refresh(link_id);
         for copy in copies {
             self.deliveries[copy].set(COUNTED | OUT_SETTLED);

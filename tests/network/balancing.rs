@@ -86,6 +86,24 @@ fn twenty_senders_share_a_remote_consumers_credit() {
 }
 
 #[test]
+fn an_incoming_router_link_counts_the_deliveries_of_all_shards() {
+    let b = Node::interior(Ringway(3), "B", &[]);
+    let a = Node::interior(Ringway(1), "A", &[&b]);
+    let mut clients = Clients::default();
+    for number in 0..12 {
+        let address = format!("work.{number}");
+        let (receiver, sender) = (clients.receiver(b.port, Some(&address), 10), clients.sender(a.port, Some(&address)));
+        (clients[sender].sends_settled, clients[receiver].is_stalled) = (number % 3 == 0, number % 3 == 1);
+        clients.queue(sender, None, 5);
+        clients.until("all arrive", |clients| clients[receiver].received.len() == 5);
+    }
+    let has_counts = |link: &serde_json::Value| {
+        ["presettledCount", "unsettledCount", "acceptedCount"].map(|name| &link[name]) == [20; 3]
+    };
+    eventually("one link shows them all", || b.query("router.link").iter().any(has_counts));
+}
+
+#[test]
 #[ignore = "long"]
 fn a_gigabyte_stream_holds_up_nothing() {
     let [a, b, c] = line();

@@ -89,11 +89,16 @@ impl Address {
 
     #[inline]
     pub(crate) fn label<'a>(&'a self, sender: &'a Sender, is_presettled: bool) -> Label<'a> {
+        self.label_for(sender.target.as_deref(), is_presettled)
+    }
+
+    #[inline]
+    pub(crate) fn label_for<'a>(&'a self, target: Option<&'a str>, is_presettled: bool) -> Label<'a> {
         let to = match self.class {
             Class::Mobile => {
                 Some(self.remote.as_ref().and_then(|remote| remote.escaped.as_deref()).unwrap_or(&self.rest))
             }
-            _ => sender.target.as_deref(),
+            _ => target,
         };
         Label {
             to,

@@ -140,6 +140,11 @@ impl Network {
         self.paths[slot as usize] = Some(path);
     }
 
+    #[inline]
+    pub fn targets(&self, copy: Slot) -> RouterSet {
+        self.targets.get(copy as usize).copied().unwrap_or_default()
+    }
+
     pub fn set_targets(&mut self, copy: Slot, targets: RouterSet) {
         self.targets.resize(self.targets.len().max(copy as usize + 1), RouterSet::default());
         self.targets[copy as usize] = targets;
@@ -335,7 +340,7 @@ impl Router {
         let sender = self.links.get(message.in_link)?.sender()?;
         let mut label = self.addresses.get(record.address)?.label(sender, record.is(SETTLED) && !goes_settled);
         if record.kind == Kind::Copy && self.links.get(record.out_link)?.is_hop() {
-            label.targets = *self.network.targets.get(delivery.index as usize)?;
+            label.targets = self.network.targets(delivery.index);
         }
         Some(label)
     }
