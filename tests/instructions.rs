@@ -133,12 +133,13 @@ fn a_message_costs_the_rooms_what_it_may() {
 mod paths {
     use ringway::sim::workload::Workload;
 
-    /// Each path with its limit of instructions per message sent, in the `release-fast` profile.
+    /// Each path with its limit of instructions per message sent, in the `release-fast` profile: about 15% above
+    /// the count, to allow for other compiler versions.
     pub const PATHS: [(&str, Workload, f64); 4] = [
-        ("dispatch/anonymous", Workload::Anonymous, 6000.0),
-        ("dispatch/multicast-8", Workload::Multicast, 20_000.0),
-        ("dispatch/cross-shard", Workload::CrossShard, 10_000.0),
-        ("dispatch/three-routers", Workload::Transit, 8000.0),
+        ("dispatch/anonymous", Workload::Anonymous, 6600.0),
+        ("dispatch/multicast-8", Workload::Multicast, 17_000.0),
+        ("dispatch/cross-shard", Workload::CrossShard, 9100.0),
+        ("dispatch/three-routers", Workload::Transit, 4900.0),
     ];
 
     #[test]

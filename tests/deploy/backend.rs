@@ -48,9 +48,10 @@ fn locked_memory_for_only_some_rings_does_not_stop_the_router() {
     let mut router = Deployment::new("");
     let wrapper = [router.unprivileged(), &["prlimit", "--memlock=600000"]].concat();
     let mut router = router.start(&wrapper, "--shards 8 --pin off");
-    // Only newer kernels charge rings to the limit.
     if router.read("log").contains("epoll") {
         assert_backend(&router, "epoll", "memlock");
+    } else {
+        println!("skipped: this kernel does not charge rings to RLIMIT_MEMLOCK");
     }
     router.assert_routes(&[], "--links 20");
     router.stop();
