@@ -6,8 +6,8 @@ use super::{Direction, ReceiverSettleMode, SenderSettleMode, Source, Target};
 use crate::ids::{LinkHandle, LinkId, SessionNumber};
 use crate::wire::frame::HEADER_BYTES;
 use crate::wire::performative::{self as wire, Performative};
-use crate::wire::value::{code, Map, Value};
-use crate::wire::{encode, Symbols};
+use crate::wire::value::Map;
+use crate::wire::Symbols;
 
 /// The fields of an attach that do not depend on its session. Termini and properties stay encoded, so they can be
 /// forwarded unchanged.
@@ -119,23 +119,6 @@ impl AttachFields {
     pub fn has_capability(&self, name: &str) -> bool {
         self.source().is_some_and(|source| source.capabilities.contains(name))
             || self.target().is_some_and(|target| target.capabilities.contains(name))
-    }
-
-    /// The value of a link property.
-    pub fn property(&self, name: &str) -> Option<Value<'_>> {
-        Map::parse(self.properties.as_deref()?).ok()?.get(name)
-    }
-
-    /// Replaces the link properties.
-    pub fn set_properties(&mut self, properties: &[(&str, Value<'_>)]) {
-        self.properties = encoded(|out| {
-            let map = encode::begin(out);
-            for (name, value) in properties {
-                encode::symbol(out, name);
-                encode::value(out, value);
-            }
-            encode::finish(out, map, code::MAP8, 2 * properties.len() as u32);
-        });
     }
 }
 

@@ -275,3 +275,36 @@ fn policy_and_tenants_apply_to_routed_links() {
         route.broker.expect(DETACH);
     }
 }
+
+#[test]
+fn a_stalled_receiver_on_a_shared_session_is_bounded_and_lets_others_pass() {
+    const MIB: u32 = 64;
+    let mut route = Route::new("", &routes("prefix: shared; containerId: one-session"));
+    route.broker = Raw::open_with(&route.router, open_frame("one-session").with(open::CHANNEL_MAX, 0u16)).0;
+    route.broker.begin(0);
+    eventually("the routes are active", || route.router.log().contains("on container one-session"));
+    let (near, stalled) = route.attach(&receiver_attach("stalled", 0, "shared.a"));
+    route.client.send(&route.client.link_flow(&near, 200).with(flow::INCOMING_WINDOW, 0u32));
+    route.client.begin(1);
+    let (near, quick) = route.attach(&receiver_attach("quick", 0, "shared.b").on(1));
+    route.client.credit(&near, 1);
+    route.broker.wait_for_limit(&quick, 1);
+    let part = transfer_frame(stalled.handle, 0, &[0; 16_300]).with(transfer::MORE, true);
+    for frame in std::iter::repeat_n(&part, 10 * MIB as usize).chain([&transfer_frame(quick.handle, 1, b"passes")]) {
+        while !route.broker.has_window(&stalled) {
+            route.broker.wait_for_flow();
+        }
+        route.broker.send(frame);
+    }
+    assert_eq!(route.client.receive_delivery().1, b"passes");
+    for sent in 10 * MIB.. {
+        assert!(sent < 32 * MIB, "the window never closed");
+        if !route.broker.has_window(&stalled) {
+            route.broker.listen(Duration::from_millis(300));
+        }
+        if !route.broker.has_window(&stalled) {
+            break;
+        }
+        route.broker.send(&part);
+    }
+}

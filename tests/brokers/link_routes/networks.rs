@@ -2,6 +2,7 @@
 
 use super::routes;
 use crate::harness::{connector, eventually, listener, message, section, Clients, Node, Program};
+use crate::support::amqp;
 use crate::support::router::free_port;
 use ringway::client::management::Request;
 use ringway::engine::{Source, Target};
@@ -93,6 +94,29 @@ fn edge_routers_interoperate_with_qdrouterd() {
     let Some(qdrouterd) = Program::qdrouterd() else { return };
     check_edges(RINGWAY, qdrouterd);
     check_edges(qdrouterd, RINGWAY);
+}
+
+#[test]
+fn an_edge_attaches_locally_when_its_interior_does_not_answer() {
+    let interior = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let edge = Node::start(
+        RINGWAY,
+        "edge",
+        "edge",
+        &connector(interior.local_addr().unwrap().port(), "edge; idleTimeoutSeconds: 0"),
+    );
+    // The interior completes SASL, opens, and then stays silent.
+    let (mut uplink, mut peer) = (interior.accept().unwrap().0, crate::support::client::Client::default());
+    peer.raw(&ringway::wire::PROTOCOL_HEADER_SASL);
+    peer.frame_raw(1, 0, &amqp::described(amqp::SASL_MECHANISMS, vec![amqp::symbol("ANONYMOUS")]).to_bytes());
+    peer.frame_raw(1, 0, &amqp::described(amqp::SASL_OUTCOME, vec![0u8.into()]).to_bytes());
+    peer.header_and_open();
+    std::io::Write::write_all(&mut uplink, &peer.take_output()).unwrap();
+    edge.wait_for_log("to interior established");
+    let mut clients = Clients::default();
+    let (receiver, sender) = (clients.receiver(edge.port, Some("local"), 1), clients.sender(edge.port, None));
+    edge.wait_for_log("No answer to address lookups");
+    clients.probe(sender, Some("local"), |clients| clients[receiver].received.len() == 1);
 }
 
 fn request(operation: &str, kind: &str, body: Value) -> Request {

@@ -103,7 +103,11 @@ impl Dispatch {
     /// A local link route gained its first container or lost its last.
     pub(in crate::dispatch::link_route) fn update_route_proxy(&mut self, key: &Arc<str>) {
         if let Some(client) = &mut self.link_routes.client {
-            client.changed.insert(key.clone());
+            if client.proxied.contains(key) == self.link_routes.table.is_served_locally(key) {
+                client.changed.remove(key);
+            } else {
+                client.changed.insert(key.clone());
+            }
             self.send_uplink_requests();
         }
     }
