@@ -8,6 +8,7 @@
 
 use super::problem::Report;
 use super::section::{Attribute, Raw, Section};
+use super::security::hide_password;
 
 /// Attributes whose value is the first word behind the colon, `#` included.
 const KEEPS_HASH: [&str; 3] = ["pattern", "bindingKey", "hostname"];
@@ -113,11 +114,11 @@ impl Reader<'_> {
                 State::Inside(Section { name: name.to_string(), line: number, attributes: Vec::new() })
             }
             _ if line.contains(':') => {
-                self.report.error(number, format!("'{line}' stands outside of any section"));
+                self.report.error(number, format!("'{}' stands outside of any section", hide_password(line)));
                 State::Outside
             }
             _ => {
-                self.report.error(number, format!("expected 'section {{', found '{line}'"));
+                self.report.error(number, format!("expected 'section {{', found '{}'", hide_password(line)));
                 State::Outside
             }
         }
@@ -162,7 +163,8 @@ impl Reader<'_> {
             self.unclosed(section);
             return State::Inside(Section { name: name.to_string(), line: number, attributes: Vec::new() });
         }
-        self.report.error(number, format!("{}: expected 'attribute: value', found '{line}'", section.name));
+        self.report
+            .error(number, format!("{}: expected 'attribute: value', found '{}'", section.name, hide_password(line)));
         match line.strip_suffix('}') {
             Some(before) if !before.contains('{') => {
                 self.sections.push(section);

@@ -29,6 +29,14 @@ impl Configured {
     }
 }
 
+/// Cuts a malformed line after the word "password", so that an error can quote it.
+pub(super) fn hide_password(line: &str) -> String {
+    match line.to_ascii_lowercase().find("password") {
+        Some(start) => format!("{}…", &line[..start + "password".len()]),
+        None => line.to_owned(),
+    }
+}
+
 fn group(name: &str, settings: &serde_json::Value) -> Result<Configured, Vec<String>> {
     let (Some(entity), Some(settings)) = (schema::find("vhostUserGroupSettings"), settings.as_object()) else {
         return Err(vec![format!("groups: '{name}' is not a map of attributes")]);

@@ -46,3 +46,24 @@ fn case_09_a_connector_retries_after_any_failed_outcome() {
         assert_eq!(server.read(8) == AMQP_HEADER, code == 0);
     }
 }
+
+#[test]
+fn the_connector_group_restricts_the_peer() {
+    let (listener, port) = Scripted::listen();
+    let groups = json!({"$connector": {"targets": "q", "maxSenders": 1}});
+    let connector = section("connector", &format!("port: {port}; policyVhost: broker"));
+    let _client = Server::start("", "", &(connector + &policy("") + &vhost("broker", "", groups)));
+    let mut broker = Scripted::accept(&listener, &["ANONYMOUS"]);
+    broker.receive();
+    broker.send(sasl_frame(SASL_OUTCOME).with(0, 0u8));
+    broker.exchange_headers(AMQP_HEADER);
+    broker.send(open_frame("broker"));
+    broker.send(begin_frame());
+    for (handle, address) in (0..).zip(["secret", "q", "q"]) {
+        broker.send(sender_attach(&format!("s{handle}"), handle, address));
+    }
+    for condition in [UNAUTHORIZED, LIMIT_EXCEEDED] {
+        let refusal = std::iter::repeat_with(|| broker.receive()).find(|frame| frame.code == DETACH).unwrap();
+        assert_eq!(refusal.condition(detach::ERROR), Some(condition));
+    }
+}

@@ -60,3 +60,10 @@ fn an_invalid_policy_prevents_the_start() {
     assert_fails(files.check(&policy(&format!("policyDir: {}", files.path("")))), "broken.json:1");
     assert!(files.check(&vhost("v", "", everybody(json!({})))).unwrap().contains("not enforced"));
 }
+
+#[test]
+fn syntax_errors_do_not_quote_passwords() {
+    let text = format!("connector {{\nsaslPassword={PASSWORD}\n}}\npassword: {PASSWORD}\npassword {PASSWORD}\n");
+    let errors = Files::with_users(&[]).check(&text).unwrap_err();
+    assert!(errors.matches("assword…").count() == 3 && !errors.contains(PASSWORD), "{errors}");
+}
