@@ -29,8 +29,19 @@ const FORBIDDEN_IN_PURE: [&str; 15] = [
 
 /// What peer input must not be able to reach.
 const PANICS: [&str; 6] = [".unwrap()", "panic!(", "todo!(", "unimplemented!(", "unreachable!(", "dbg!("];
-const FACES_PEERS: [&str; 10] =
-    ["wire", "engine", "security", "client", "routing", "dispatch", "payload", "management", "mesh", "memory"];
+const FACES_PEERS: [&str; 11] = [
+    "topology",
+    "wire",
+    "engine",
+    "security",
+    "client",
+    "routing",
+    "dispatch",
+    "payload",
+    "management",
+    "mesh",
+    "memory",
+];
 
 struct Source {
     path: PathBuf,
