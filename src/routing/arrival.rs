@@ -112,6 +112,10 @@ impl Router {
                     self.deliveries[slot].address = id;
                     address.counters.arrived(is_presettled);
                     address.credit.arrived(credit_slot, self.now);
+                    // Even an incomplete delivery may be the last one that a drain waits for.
+                    if address.drains > 0 && address.gets_work() {
+                        self.work.push_back(id);
+                    }
                 }
                 self.turn_away(slot, outcome)
             }

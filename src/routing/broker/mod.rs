@@ -56,11 +56,17 @@ pub(super) struct Brokered {
     pins: u32,
     /// It has no consumer, so its senders' twins hold their credit.
     is_diverted: bool,
+    /// The senders that belong to fallback destinations.
+    fallback_senders: BTreeSet<LinkId>,
     /// Without the links that are still attached.
     traffic: BrokerTraffic,
 }
 
 impl Brokered {
+    pub fn has_fallback_senders(&self) -> bool {
+        !self.fallback_senders.is_empty()
+    }
+
     pub fn is_pinned(&self) -> bool {
         self.pins > 0
     }
@@ -128,8 +134,12 @@ impl Router {
         if binding.is_route_container {
             self.brokers.container_links.insert((self.link_address(id), id));
         }
-        if attach.direction == Direction::Incoming && !binding.is_fallback {
+        let Some(address) = self.link_address(id).filter(|_| attach.direction == Direction::Incoming) else { return };
+        if !binding.is_fallback {
             self.attach_twin(id, attach);
+        } else if let Some(state) = self.addresses.get_mut(address) {
+            state.broker.fallback_senders.insert(id);
+            self.links_changed(address);
         }
     }
 
@@ -141,6 +151,9 @@ impl Router {
             if let Some(address) = link.address.and_then(|id| self.addresses.get_mut(id)) {
                 address.broker.traffic = address.broker.traffic.add_link(link);
             }
+        }
+        if let Some(address) = link.address.and_then(|id| self.addresses.get_mut(id)) {
+            address.broker.fallback_senders.remove(&id);
         }
         if let Some(twin) = self.brokers.twins.remove(&id) {
             self.end_link(twin);

@@ -139,7 +139,9 @@ impl Router {
         let Some(address) = self.addresses.get_mut(id).filter(|address| address.class == Class::Mobile) else { return };
         let is_tracked = self.network.capacities.contains_key(address.name().key().as_str());
         let hops = address.hops().iter().filter(|hop| self.links.contains(hop.link)).count();
-        let stays_local = address.treatment != Treatment::Multicast && address.consumers.len() > hops;
+        // A fallback must not get credit to replay its messages until a consumer is known.
+        let stays_local = address.treatment != Treatment::Multicast && address.consumers.len() > hops
+            || address.broker.has_fallback_senders();
         let Some(remote) = &mut address.remote else { return };
         remote.routers = RouterSet::default();
         if has_uplink && (is_tracked || remote.anonymous_at.is_some() && !stays_local) {
