@@ -1,13 +1,9 @@
-//! The cases that clients and routers were seen to fail at are 37, by number: each is a test, `case_NN_…`, or is about
-//! something that doesn't exist here. Nothing falls between.
+//! The cases that clients and routers were seen to fail at are 37, by number: each is a test, `case_NN_…`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 const CASES: u32 = 37;
-
-/// What isn't there can't fail. Who builds it makes its case a test.
-const NOT_APPLICABLE: [(u32, &str); 1] = [(11, "AMQP over WebSocket: not served")];
 
 /// Numbers of the tests of a file.
 fn cases(text: &str) -> BTreeSet<u32> {
@@ -16,7 +12,7 @@ fn cases(text: &str) -> BTreeSet<u32> {
 }
 
 #[test]
-fn every_case_is_a_test_or_not_applicable() {
+fn every_case_is_a_test() {
     let mut found: BTreeMap<u32, Vec<PathBuf>> = BTreeMap::new();
     let mut directories = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("tests")];
     while let Some(directory) = directories.pop() {
@@ -31,9 +27,7 @@ fn every_case_is_a_test_or_not_applicable() {
         }
     }
     for number in 1..=CASES {
-        let not_applicable = NOT_APPLICABLE.iter().find(|(other, _)| *other == number);
-        let tests = found.remove(&number);
-        assert!(tests.is_some() != not_applicable.is_some(), "case {number}: {tests:?}, {not_applicable:?}");
+        assert!(found.remove(&number).is_some(), "case {number} has no test");
     }
     assert!(found.is_empty(), "there are {CASES} cases: {found:?}");
 }

@@ -195,12 +195,12 @@ fn a_bad_configuration_does_not_start() {
 
 #[test]
 fn with_leave_it_starts_without_what_is_not_served_and_says_so() {
-    let file = File::new("allow.conf", "listener {\n port: 0\n}\nconnector {\n name: b\n}\n");
+    let file = File::new("allow.conf", "listener {\n port: 0\n}\ntcpConnector {\n name: b\n}\n");
     let output = ringway(&["--allow-unsupported", "--check", file.path()]);
     assert_eq!(output.status.code(), Some(0));
-    let text = "connector 'b': not served by this version (connections that the router makes): it isn't made";
+    let text = "tcpConnector: not served by this version (other protocols): it is left out";
     assert_eq!(stdout(&output), format!("{}:4: {text} (warning)\nOK\n", file.path()));
-    let router = Started::new("allowed", "connector {\n name: b\n}\n");
+    let router = Started::new("allowed", "tcpConnector {\n name: b\n}\n");
     let lines: Vec<_> = router.log.lines().filter(|line| line.contains("AGENT (warning)")).collect();
     assert!(lines.len() == 1 && lines[0].ends_with(&format!(":9: {text}")), "{}", router.log);
 }
@@ -238,7 +238,9 @@ fn cores() -> i32 {
 #[test]
 fn it_says_that_it_is_up_in_words_that_tools_match() {
     let mut router = Started::new("up", "router {\n id: A.B\n}\n");
-    let lines: Vec<&str> = router.log.lines().map(|line| line.splitn(4, ' ').nth(3).unwrap()).collect();
+    let lines = router.log.lines().map(|line| line.splitn(4, ' ').nth(3).unwrap());
+    // These two depend on the machine.
+    let lines: Vec<&str> = lines.filter(|line| !line.contains("Sizing:") && !line.contains("I/O backend:")).collect();
     let expected = [
         "SERVER (info) Container Name: A.B".to_string(),
         "ROUTER (info) Router started in Standalone mode".to_string(),

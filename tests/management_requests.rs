@@ -138,7 +138,7 @@ fn bodies_that_can_t_be_are_refused_and_change_nothing() {
         ("listener", vec![("authenticatePeer", text("perhaps"))], Status::BadRequest, "Invalid value"),
         ("listener", vec![("type", text("connector"))], Status::BadRequest, "Conflicting values for 'type'"),
         ("listener", vec![("requireSsl", text("yes"))], Status::BadRequest, "needs an sslProfile"),
-        ("connector", vec![("port", text("1"))], Status::NotImplemented, "not served by this version"),
+        ("router.config.exchange", vec![("address", text("a"))], Status::NotImplemented, "not served by this version"),
         ("router.config.linkRoute", vec![("prefix", text("x"))], Status::BadRequest, "'direction'"),
         ("router.config.linkRoute", vec![("dir", text("in")), ("direction", text("in"))], Status::BadRequest, "Both"),
         ("router.config.address", vec![("prefix", text("a")), ("pattern", text("b"))], Status::BadRequest, "pattern"),
@@ -254,7 +254,7 @@ fn an_address_shows_what_it_has_and_what_it_hasn_t() {
 }
 
 #[test]
-fn what_isn_t_served_is_shown_with_what_is_missing() {
+fn routes_to_a_container_that_is_not_connected_are_inactive() {
     let mut agent = agent();
     let of = |rows: Vec<Vec<(String, String)>>, name: &str| -> String {
         assert_eq!(rows.len(), 1);
@@ -264,9 +264,7 @@ fn what_isn_t_served_is_shown_with_what_is_missing() {
     assert_eq!((of(link_route.clone(), "dir"), of(link_route.clone(), "direction")), ("in".into(), "in".into()));
     assert_eq!(of(link_route, "operStatus"), "inactive");
     let auto_link = rows(&mut agent, "router.config.autoLink");
-    assert_eq!((of(auto_link.clone(), "addr"), of(auto_link.clone(), "operStatus")), ("q".into(), "inactive".into()));
-    assert!(of(auto_link, "lastError").contains("not served by this version"));
-    assert!(of(rows(&mut agent, "connector"), "connectionMsg").contains("not served by this version"));
+    assert_eq!((of(auto_link.clone(), "addr"), of(auto_link, "operStatus")), ("q".into(), "inactive".into()));
 }
 
 #[test]

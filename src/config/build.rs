@@ -20,7 +20,7 @@ pub(super) fn build(sections: &[Section], report: &mut Report) -> Config {
     let of = |name: &'static str| checked.iter().filter(move |section| section.entity.name == name);
 
     let router = router(of("router").next(), report);
-    let listeners: Vec<_> = of("listener").filter_map(|section| listener(section, report)).collect();
+    let listeners: Vec<_> = of("listener").map(|section| listener(section, report)).collect();
     let addresses: Vec<_> = of("address").filter_map(|section| address(section, &router.flow, report)).collect();
     let logs: Vec<_> = of("log").filter_map(|section| log(section, report)).collect();
     across::listeners_apart(&listeners, report);
@@ -117,17 +117,13 @@ fn flow(section: &Checked, base: Option<&FlowConfig>) -> FlowConfig {
     }
 }
 
-/// None: it stays closed, since what it promises isn't served.
-pub(super) fn listener(section: &Checked, report: &mut Report) -> Option<ListenerConfig> {
+pub(super) fn listener(section: &Checked, report: &mut Report) -> ListenerConfig {
     let sasl_mechanisms = sasl_mechanisms(section);
-    if section.is_closed {
-        return None;
-    }
     let (port_name, port) = match section.value("port") {
         Some(Value::Port { name, number }) => (name, number.unwrap_or(0)),
         _ => (String::new(), 0),
     };
-    Some(ListenerConfig {
+    ListenerConfig {
         name: section.text("name"),
         line: section.line,
         host: section.text("host").unwrap_or_default(),
@@ -166,12 +162,12 @@ pub(super) fn listener(section: &Checked, report: &mut Report) -> Option<Listene
             0 => limits::LINK_CAPACITY_DEFAULT,
             capacity => capacity,
         },
-        http: section.boolean("http") || section.given("httpRootDir").is_some(),
+        http: section.boolean("http") || section.stated("httpRootDir").is_some(),
         http_root_dir: section.text("httpRootDir"),
         healthz: section.boolean("healthz"),
         metrics: section.boolean("metrics"),
         websockets: section.boolean("websockets"),
-    })
+    }
 }
 
 /// The configured mechanisms. If there are none, a running router adds to ANONYMOUS whatever it can check.
@@ -273,7 +269,7 @@ pub(super) fn log(section: &Checked, report: &mut Report) -> Option<LogConfig> {
         "syslog" => LogOutput::Syslog,
         _ => LogOutput::File(text),
     });
-    let flag = |name: &str| section.given(name).map(|value| *value == Value::Boolean(true));
+    let flag = |name: &str| section.stated(name).map(|value| *value == Value::Boolean(true));
     Some(LogConfig {
         line: section.line,
         module,

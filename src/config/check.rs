@@ -14,16 +14,12 @@ pub(super) struct Checked {
     values: Vec<Given>,
     /// Attributes that stand there with a value that can't be read: told already.
     pub is_broken: bool,
-    /// A listener that has to stay closed: what it promises isn't served.
-    pub is_closed: bool,
 }
 
 struct Given {
     name: &'static str,
     line: usize,
     value: Value,
-    /// Not served, and so as if it weren't given.
-    is_unserved: bool,
 }
 
 /// Checks a section by the schema. None: no such entity here.
@@ -53,7 +49,7 @@ pub(super) fn check(section: &Section, report: &mut Report) -> Option<Checked> {
 impl Checked {
     /// A section that isn't there: all defaults.
     pub fn absent(entity: &'static Entity) -> Checked {
-        Checked { entity, line: 0, values: Vec::new(), is_broken: false, is_closed: false }
+        Checked { entity, line: 0, values: Vec::new(), is_broken: false }
     }
 
     fn take(&mut self, given: &super::section::Attribute, report: &mut Report) {
@@ -70,35 +66,18 @@ impl Checked {
             let text = format!("'{}' is given twice, first in line {}", attribute.name, before.line);
             return report.error(given.line, format!("{}: {text}", self.entity.name));
         }
-        let is_unserved = self.entity.unserved.is_none() && !value::is_served(attribute, &value);
-        if is_unserved {
-            self.attribute_unserved(attribute, given.line, &value, report);
-        } else if let Served::WithoutEffect(why) = attribute.served {
+        if let Served::WithoutEffect(why) = attribute.served {
             if !value::is_default(attribute, &value) {
                 let text = format!("{}: {} has no effect: {why}", self.entity.name, attribute.name);
                 report.warning(given.line, text);
             }
         }
-        self.values.push(Given { name: attribute.name, line: given.line, value, is_unserved });
+        self.values.push(Given { name: attribute.name, line: given.line, value });
     }
 
     fn broken(&mut self, line: usize, text: String, report: &mut Report) {
         report.error(line, format!("{}: {text}", self.entity.name));
         self.is_broken = true;
-    }
-
-    fn attribute_unserved(&mut self, attribute: &Attribute, line: usize, value: &Value, report: &mut Report) {
-        let value = match value {
-            Value::Boolean(true) => ": yes",
-            Value::Boolean(false) => ": no",
-            Value::Choice(word) => &format!(": {word}"),
-            Value::Integer(number) => &format!(": {number}"),
-            _ => "",
-        };
-        if let Served::DefaultOnly(unserved) = &attribute.served {
-            self.is_closed |= unserved.closes;
-            report.unserved(line, &format!("{}: {}{value}", self.entity.name, attribute.name), unserved);
-        }
     }
 
     fn required(&mut self, report: &mut Report) {
@@ -163,11 +142,6 @@ impl Checked {
         self.stated_text("name")
     }
 
-    /// What the file says and this version serves.
-    pub fn given(&self, name: &str) -> Option<&Value> {
-        self.values.iter().find(|given| given.name == name && !given.is_unserved).map(|given| &given.value)
-    }
-
     /// The line of an attribute, or the section's own.
     pub fn line(&self, name: &str) -> usize {
         self.values.iter().find(|given| given.name == name).map_or(self.line, |given| given.line)
@@ -175,7 +149,7 @@ impl Checked {
 
     /// The value given, else the schema's default.
     pub fn value(&self, name: &str) -> Option<Value> {
-        if let Some(value) = self.given(name) {
+        if let Some(value) = self.stated(name) {
             return Some(value.clone());
         }
         let attribute = self.entity.attribute(name);

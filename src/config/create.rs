@@ -50,7 +50,7 @@ fn create_in_mode(
     let created = check::check(&section, &mut report).map(|checked| {
         across::check(std::slice::from_ref(&checked), mode, &mut report);
         let created = match checked.entity.name {
-            "listener" => build::listener(&checked, &mut report).map(Created::Listener),
+            "listener" => Some(Created::Listener(build::listener(&checked, &mut report))),
             "address" => build::address(&checked, router, &mut report).map(Created::Address),
             "log" => build::log(&checked, &mut report).map(Created::Log),
             _ => None,

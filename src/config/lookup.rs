@@ -9,7 +9,7 @@ impl Config {
     }
 
     /// Returns the section that `self.listeners[index]` was built from, or all defaults for one that a program added.
-    /// Returns `None` if the section cannot be told from that of a listener which stays closed.
+    /// Returns `None` if the section cannot be told from that of a listener which a program removed.
     pub(crate) fn listener_section(&self, index: usize) -> Option<Configured> {
         let listener = &self.listeners[index];
         // In the JSON form several sections can share a line.

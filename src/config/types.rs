@@ -38,6 +38,7 @@ pub enum RouterMode {
 pub struct RouterConfig {
     /// None: the file gives no id; the caller makes a random one.
     pub id: Option<String>,
+    /// Always `Standalone`. The configured mode is in [`Config::entities`].
     pub mode: RouterMode,
     pub hello_interval_seconds: u32,
     pub hello_max_age_seconds: u32,
@@ -123,6 +124,7 @@ pub struct ListenerConfig {
     pub port: u16,
     /// None: whatever the host resolves to.
     pub socket_address_family: Option<AddressFamily>,
+    /// Always `Normal`. The configured role is in [`Config::entities`].
     pub role: ListenerRole,
     pub cost: u32,
     /// Upper-case names, in the order of the file.

@@ -2,7 +2,7 @@
 
 use super::map;
 use super::problem::closest;
-use super::schema::{did_you_mean, Attribute, Kind, Served};
+use super::schema::{did_you_mean, Attribute, Kind};
 use super::section::Raw;
 
 /// A value of an attribute.
@@ -120,11 +120,6 @@ pub(super) fn is_default(attribute: &Attribute, value: &Value) -> bool {
     };
     let is_same = |default| parse_text(attribute, default).is_ok_and(|default| default == *value);
     is_empty || attribute.default.is_some_and(is_same)
-}
-
-/// Whether this version serves an attribute with this value.
-pub(super) fn is_served(attribute: &Attribute, value: &Value) -> bool {
-    !matches!(attribute.served, Served::DefaultOnly(_)) || is_default(attribute, value)
 }
 
 #[cfg(test)]

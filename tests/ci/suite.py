@@ -31,7 +31,7 @@ VARIANTS = {
 }
 # These compare rates or depend on scheduling, so nothing runs beside them.
 EXCLUSIVE = r"^(allocation|stress::(hostile|clients_credit)|system::load|ringway::shard::tests)::|^stress::.*soak"
-EXCLUSIVE += r"|^system::clients_management::(ten_thousand|all_rows)"
+EXCLUSIVE += r"|^system::clients_management::(ten_thousand|all_rows)|^ringway::.*costs_the_same"
 NOT_QUICK = r"^(allocation|credit_sim|deploy|heap|instructions|simulation|stress|system::load)::|@"
 
 CORES = len(os.sched_getaffinity(0))

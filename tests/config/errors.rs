@@ -49,35 +49,11 @@ adress {
 #[test]
 fn what_this_version_does_not_serve_says_so() {
     for (section, lines) in [
-        ("connector", ""),
-        ("connector", "name: x\nhost: b\nport: amqps\nverifyHostName: no"),
-        ("ssl-profile", "name: x\ncert-db: /a"),
-        ("authServicePlugin", "name: x"),
-        ("linkRoute", "prefix: q.\ndir: in"),
-        ("router.config.linkRoute", "pattern: a.*\ndirection: out\nconnection: b"),
-        ("autoLink", "addr: a\ndirection: in"),
         ("exchange", "name: x\naddress: a"),
-        ("policy", "maxConnections: 5"),
-        ("vhost", "hostname: h"),
         ("tcpListener", "anything: x"),
+        ("tcpConnector", ""),
+        ("httpListener", ""),
         ("httpConnector", ""),
-        ("router", "mode: interior"),
-        ("router", "mode: edge"),
-        ("router", "saslConfigDir: /etc/sasl2"),
-        ("listener", "role: route-container"),
-        ("listener", "saslMechanisms: PLAIN"),
-        ("listener", "saslMechanisms: anonymous, external"),
-        ("listener", "authenticatePeer: yes"),
-        ("listener", "requireSsl: yes"),
-        ("listener", "requireEncryption: true"),
-        ("listener", "multiTenant: on"),
-        ("listener", "failoverUrls: amqp://b"),
-        ("listener", "logMessage: all"),
-        ("listener", "policyVhost: v"),
-        ("listener", "openProperties: {\"a\": 1}"),
-        ("address", "prefix: a\nwaypoint: yes"),
-        ("address", "prefix: a\negressPhase: 1"),
-        ("address", "prefix: a\nenableFallback: yes"),
     ] {
         let found = errors_in(section, lines);
         assert!(found.len() == 1 && found[0].contains("not served by this version"), "{lines}: {found:?}");
@@ -99,51 +75,18 @@ fn what_is_not_served_but_says_nothing_new_is_accepted() {
 
 #[test]
 fn with_leave_it_starts_without_what_is_not_served() {
-    let text = "\
-router {
-    mode: interior
-}
-listener {
-    port: 1
-    role: inter-router
-}
-listener {
-    port: 2
-    saslMechanisms: PLAIN ANONYMOUS
-    policyVhost: v
-}
-listener {
-    port: 3
-    authenticatePeer: yes
-}
-connector {
-    name: a
-}
-address {
-    prefix: q
-    waypoint: yes
-    distribution: multicast
-}
-";
+    let text = "listener {\n port: 2\n}\nexchange {\n name: x\n address: a\n}\ntcpListener {\n port: 3\n}\n";
     let config = load_with(text, "f.conf", Unsupported::Allowed).unwrap();
     let without: Vec<_> = config.unsupported.iter().map(|problem| problem.to_string()).collect();
     assert_eq!(
         without,
         [
-            "f.conf:2: router: mode: interior: not served by this version (links between routers): the router is standalone",
-            "f.conf:6: listener: role: inter-router: not served by this version (links to routers and brokers): \
-             the listener stays closed",
-            "f.conf:10: listener: saslMechanisms: PLAIN: not served by this version (SASL beyond ANONYMOUS): it isn't offered",
-            "f.conf:11: listener: policyVhost: not served by this version (policy): nothing is denied",
-            "f.conf:15: listener: authenticatePeer: yes: not served by this version (SASL beyond ANONYMOUS): \
-             the listener stays closed",
-            "f.conf:17: connector 'a': not served by this version (connections that the router makes): it isn't made",
-            "f.conf:22: address: waypoint: yes: not served by this version (waypoints and phases): messages go straight on",
+            "f.conf:4: exchange 'x': not served by this version (exchanges): it is left out",
+            "f.conf:8: tcpListener: not served by this version (other protocols): it is left out"
         ]
     );
     assert_eq!(config.listeners.iter().map(|listener| listener.port).collect::<Vec<_>>(), [2]);
-    assert_eq!(config.addresses[0].distribution, Distribution::Multicast);
-    assert_eq!(load(text, "f.conf").unwrap_err().problems.len(), 7);
+    assert_eq!(load(text, "f.conf").unwrap_err().problems.len(), 2);
     // Leave isn't for mistakes.
     assert!(load_with("listener {\n prot: 1\n}\n", "f.conf", Unsupported::Allowed).is_err());
 }
@@ -175,7 +118,6 @@ fn sections_that_are_not_served_are_checked_all_the_same() {
             "id: h\ngroups: {\n a: {\n  users: x\n  remoteHost: *\n }\n}",
             "3: vhost: groups: a: unknown attribute 'remoteHost'",
         ),
-        ("vhost", "id: h\ngroups: {\n \"a\": {\"remoteHosts\": \"*\"}\n}", "3: vhost: groups: a: 'users' is needed"),
         ("connectionLinkRoute", "pattern: a", "1: connectionLinkRoute: can't be given in a file"),
     ] {
         let found = errors_in(section, lines);
@@ -254,11 +196,7 @@ fn maps_over_several_lines_are_one_value() {
     assert_eq!(
         errors(text),
         [
-            "f.conf:2: listener: openProperties: not served by this version (own open properties): take it out, or start \
-             with --allow-unsupported, then they aren't sent",
             "f.conf:6: listener: unknown attribute 'prot'; did you mean 'port'?",
-            "f.conf:8: vhost 'h': not served by this version (policy): take it out, or start with --allow-unsupported, \
-             then nothing is denied",
             "f.conf:10: vhost: the map 'groups' isn't closed: a '}' is missing",
         ]
     );

@@ -225,7 +225,8 @@ fn a_recorded_session_reads_as_proton_read_it() {
             };
             trace::frame(&mut line, mark, header.channel, &body[..body.len() - payload], payload);
         }
-        assert_eq!(line, expected);
+        // Unlike Proton, traces never show a SASL response.
+        assert_eq!(line, expected.replace("response=b\"anonymous\"", "response=<hidden>"));
     }
     assert_eq!(transfers, 9);
 }

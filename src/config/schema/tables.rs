@@ -63,17 +63,6 @@ impl Attribute {
         self
     }
 
-    const fn without(mut self, feature: &'static str, instead: &'static str) -> Attribute {
-        self.served = Served::DefaultOnly(Unserved { feature, instead, closes: false });
-        self
-    }
-
-    /// Of a listener: without it, the listener isn't opened.
-    const fn closed_without(mut self, feature: &'static str) -> Attribute {
-        self.served = Served::DefaultOnly(Unserved { feature, instead: "the listener stays closed", closes: true });
-        self
-    }
-
     const fn ignored(mut self, why: &'static str) -> Attribute {
         self.served = Served::WithoutEffect(why);
         self

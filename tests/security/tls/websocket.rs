@@ -56,7 +56,7 @@ fn close_code(socket: &mut WebSocket<impl Read + Write>) -> CloseCode {
 }
 
 #[test]
-fn any_framing_carries_amqp() {
+fn case_11_any_framing_carries_amqp() {
     fn check(mut socket: WebSocket<impl Read + Write>) {
         read_until(&mut socket, "the-address");
         socket.send(Message::Ping("echo".into())).unwrap();
