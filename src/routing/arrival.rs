@@ -108,15 +108,7 @@ impl Router {
         match (refused, link_address) {
             (Some(outcome), _) => {
                 // A named link's credit is its address's, which returns it only for deliveries that it has counted.
-                if let Some((id, address)) = link_address.and_then(|id| Some((id, self.addresses.get_mut(id)?))) {
-                    self.deliveries[slot].address = id;
-                    address.counters.arrived(is_presettled);
-                    address.credit.arrived(credit_slot, self.now);
-                    // Even an incomplete delivery may be the last one that a drain waits for.
-                    if address.drains > 0 && address.gets_work() {
-                        self.work.push_back(id);
-                    }
-                }
+                link_address.into_iter().for_each(|id| self.count_arrival(slot, id, credit_slot));
                 self.turn_away(slot, outcome)
             }
             (None, Some(address)) => self.enter(slot, address, credit_slot),
@@ -177,19 +169,32 @@ impl Router {
         }
     }
 
+    /// Tells an address's counters and credit of a new delivery.
+    #[inline]
+    fn count_arrival(&mut self, slot: Slot, id: AddressId, credit_slot: SenderSlot) {
+        let Some(address) = self.addresses.get_mut(id) else { return };
+        let record = &mut self.deliveries[slot];
+        record.address = id;
+        if address.treatment == Treatment::Multicast {
+            record.kind = Kind::Message;
+        }
+        address.counters.arrived(record.is(PRESETTLED));
+        address.credit.arrived(credit_slot, self.now);
+        // Even an incomplete delivery may be the last one that a drain waits for.
+        if address.drains > 0 && address.gets_work() {
+            self.work.push_back(id);
+        }
+    }
+
     /// A new delivery and its address.
     fn enter(&mut self, slot: Slot, id: AddressId, credit_slot: SenderSlot) {
+        self.count_arrival(slot, id, credit_slot);
         let Some(address) = self.addresses.get_mut(id) else {
             self.turn_away(slot, State::RELEASED);
             return;
         };
         let record = &mut self.deliveries[slot];
-        record.address = id;
-        address.counters.arrived(record.is(PRESETTLED));
-        address.credit.arrived(credit_slot, self.now);
-        if address.treatment == Treatment::Multicast {
-            record.kind = Kind::Message;
-        } else if !address.consumers.is_empty() {
+        if record.kind == Kind::Single && !address.consumers.is_empty() {
             // What is turned away at once never was a backlog.
             record.set(DEPTH);
             let Address { depth, rest, .. } = address;

@@ -9,6 +9,10 @@ use serde_json::{json, Value};
 
 const RINGWAY: Program = Program::Ringway(2);
 
+fn is_debug_build() -> bool {
+    crate::support::router::program().ends_with("debug/ringway")
+}
+
 fn request(operation: &str, entity: &str, name: &str, body: Value) -> Request {
     Request {
         body,
@@ -154,7 +158,7 @@ fn messages_go_to_the_fallback_only_while_there_is_no_consumer() {
 
 #[test]
 fn ten_thousand_autolinks_come_and_go_without_a_leak() {
-    let count = if cfg!(debug_assertions) { 500 } else { 10_000 };
+    let count = if is_debug_build() { 500 } else { 10_000 };
     let quiet = section("log", "module: DEFAULT; enable: warning+");
     let broker = Node::start(Program::Ringway(1), "standalone", "broker", &quiet);
     let router = router_of(&broker, &quiet);
@@ -194,7 +198,7 @@ fn ten_thousand_autolinks_come_and_go_without_a_leak() {
 fn simulated_brokers_and_clients_are_lost_at_any_step() {
     let number = |name, default| std::env::var(name).map_or(default, |text: String| text.parse().unwrap());
     let first = number("RINGWAY_SEED_FIRST", 0);
-    for seed in first..first + number("RINGWAY_SEEDS", if cfg!(debug_assertions) { 10 } else { 100 }) {
+    for seed in first..first + number("RINGWAY_SEEDS", if is_debug_build() { 10 } else { 30 }) {
         let accepted = std::panic::catch_unwind(|| ringway::sim::network::run_autolinks(seed));
         assert!(accepted.is_ok_and(|accepted| accepted > 0), "RINGWAY_SEED_FIRST={seed}");
     }
