@@ -43,7 +43,7 @@ pub(super) enum Finding {
     Routable,
     /// The annotations are malformed or must be stripped first.
     Irregular,
-    /// The trace is longer than any shortest path.
+    /// The trace is longer than any path without a loop.
     TooManyHops,
 }
 
@@ -137,7 +137,8 @@ impl EnvelopeReader {
         };
         let path = Path { targets, origin: origin.unwrap_or(RouterIndex::LOCAL), visited };
         self.envelope = Envelope { path: Some(path), phase: phase.or(Some(0)), is_presettled, ..self.envelope };
-        if trace.count > routes.radius + 1 {
+        // A path of equal cost can have more hops than the radius.
+        if trace.count > (routes.radius + 1).max(routes.indexes.len() as u32) {
             self.finding = Finding::TooManyHops;
         }
     }

@@ -279,6 +279,11 @@ impl Engine {
             .is_some_and(|channel| self.room_or_wait(channel))
     }
 
+    /// Whether a delivery is under way on the link. `PayloadSent` reports its end.
+    pub(crate) fn is_sending(&self, link: LinkHandle) -> bool {
+        self.links.get(link).is_some_and(|state| state.sending.is_some())
+    }
+
     /// The unused credit of an outgoing link.
     pub(crate) fn send_credit(&self, link: LinkHandle) -> u32 {
         self.links.get(link).map_or(0, Link::credit_left)

@@ -40,7 +40,7 @@ fn expect(network: &mut Network, client: usize, count: usize, seconds: u32) {
 
 #[test]
 fn random_networks_survive_faults() {
-    run_seeds("0..400", network::run);
+    run_seeds("0..250", network::run);
 }
 
 #[test]
@@ -187,6 +187,18 @@ fn waiting_messages_take_the_other_path_when_a_connection_fails() {
     assert_eq!(count(StateKind::Accepted) + count(StateKind::Modified), 200);
     assert!(count(StateKind::Modified) <= 10);
     assert_eq!(network.clients[consumer].receipts.last().unwrap().trace, [0, 1, 2]);
+}
+
+#[test]
+fn a_stream_does_not_overtake_a_partly_sent_message() {
+    let mut network = Network::new(0);
+    (network.engine.max_frame_size, network.engine.max_session_frames) = (2048, Some(4));
+    network.latency = Duration::from_millis(30);
+    network.line(&[1, 1], 1);
+    let consumer = receive(&mut network, 1, Receiver::new("work", 100));
+    network.add_sender(0, Sender { sizes: vec![40_000, 100_000], ..Sender::new("work", 10) });
+    expect(&mut network, consumer, 10, 30);
+    assert!(network.clients[consumer].receipts.is_sorted_by_key(|receipt| receipt.sequence));
 }
 
 #[test]

@@ -152,6 +152,10 @@ impl Dispatch {
         let entry = neighbor.queues[usize::from(priority)].entries.front_mut()?;
         let (outbound, owner) = (entry.outbound, entry.owner);
         if entry.payload.is_none() {
+            // The neighbor routes a stream at once, but a shared link's message only when it is complete.
+            if engine.is_sending(link.handle) {
+                return None;
+            }
             self.start_stream(id, outbound, link.session)?;
         } else {
             let payload = entry.payload.take_if(|_| engine.poll_ready(link.handle))?;
