@@ -166,13 +166,13 @@ fn balanced_prefers_the_least_loaded() {
     for (frame, _) in &first_round[1] {
         receivers[1].0.settle(frame, accepted());
     }
-    let numbers: Vec<u32> = first_round[1].iter().map(|(_, number)| *number).collect();
-    for number in numbers {
+    // One disposition may cover several deliveries.
+    let mut settled = 0;
+    while settled < 10 {
         let outcome = raw.expect(DISPOSITION);
-        assert_eq!(outcome.field(disposition::STATE).code(), Some(ACCEPTED), "of {number}");
-        if outcome.field(disposition::LAST).number().is_some_and(|last| last as u32 >= 27) {
-            break;
-        }
+        assert_eq!(outcome.field(disposition::STATE).code(), Some(ACCEPTED));
+        let first = outcome.field(disposition::FIRST).number().expect("a delivery-id");
+        settled += outcome.field(disposition::LAST).number().unwrap_or(first) - first + 1;
     }
     for id in 30..40 {
         send(&mut raw, &link, id);

@@ -10,11 +10,12 @@
 
 use crate::ids::{AddressId, DeliveryId, LinkId, SessionNumber, WireDelivery, ELSEWHERE};
 use crate::memory::Memory;
-use crate::outcome::State;
+use crate::outcome::{State, StateKind};
 use crate::payload::Payload;
 use crate::routing::direct::Inlet;
 use crate::run::Arrived;
 use crate::time::Time;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A record's place in the slab, for whom holds it in a list: no generation, so only for records that live.
@@ -286,7 +287,9 @@ impl List {
 pub struct Deliveries {
     records: Vec<Delivery>,
     /// Of messages: the highest outcome of their copies so far. As long as the last one that has any needs it.
-    outcomes: Vec<Option<State>>,
+    outcomes: Vec<Option<StateKind>>,
+    /// The encodings of the few that have fields.
+    encodings: BTreeMap<Slot, Arc<[u8]>>,
     /// Bytes of their encodings.
     outcome_bytes: usize,
     /// Slots of free records, the one freed last at the end. (Not a list through the records: so that the processor can fetch
@@ -328,6 +331,7 @@ impl Deliveries {
         Deliveries {
             records: Vec::new(),
             outcomes: Vec::new(),
+            encodings: BTreeMap::new(),
             outcome_bytes: 0,
             free: Vec::new(),
             live: 0,
@@ -359,25 +363,26 @@ impl Deliveries {
     }
 
     /// Of a message: the highest outcome of its copies so far.
-    pub fn outcome(&self, message: Slot) -> Option<&State> {
-        self.outcomes.get(message as usize)?.as_ref()
+    pub fn outcome(&self, message: Slot) -> Option<StateKind> {
+        *self.outcomes.get(message as usize)?
     }
 
     pub fn set_outcome(&mut self, message: Slot, state: State) {
         let index = message as usize;
         if self.outcomes.len() <= index {
-            self.outcomes.resize_with(index + 1, || None);
+            self.outcomes.resize(index + 1, None);
         }
-        let kept = &mut self.outcomes[index];
-        self.outcome_bytes -= kept.as_ref().map_or(0, |kept| kept.encoded_len());
+        self.take_outcome(message);
         let fits = self.outcome_bytes + state.encoded_len() <= OUTCOME_BYTES_MAX;
         let state = if fits { state } else { state.without_fields() };
         self.outcome_bytes += state.encoded_len();
-        *kept = Some(state);
+        self.outcomes[index] = Some(state.kind);
+        self.encodings.extend(state.encoded.map(|encoded| (message, encoded)));
     }
 
     pub fn take_outcome(&mut self, message: Slot) -> Option<State> {
-        let state = self.outcomes.get_mut(message as usize)?.take()?;
+        let kind = self.outcomes.get_mut(message as usize)?.take()?;
+        let state = State { kind, encoded: self.encodings.remove(&message) };
         self.outcome_bytes -= state.encoded_len();
         Some(state)
     }

@@ -259,7 +259,7 @@ impl Router {
     #[inline]
     pub(super) fn keep_highest_outcome(&mut self, copy: Slot, state: &State) {
         let message = self.deliveries[copy].parent();
-        if rank(state.kind) > self.deliveries.outcome(message).map_or(0, |best| rank(best.kind)) {
+        if rank(state.kind) > self.deliveries.outcome(message).map_or(0, rank) {
             self.deliveries.set_outcome(message, state.clone());
         }
     }

@@ -25,7 +25,7 @@ VARIANTS = {
     "two-shards": (CLIENTS, ["env", "RINGWAY_TEST_SHARDS=2"]),
     "busy-poll": (CLIENTS, ["env", "RINGWAY_TEST_BUSY_POLL=100"]),
     "epoll": (
-        rf"{CLIENTS}|^(security|network)::(?!.*sim)|^ringway::shard::tests::(sockets|several)::",
+        rf"{CLIENTS}|^(security|network)::(?!forwarding::|convergence::)|^ringway::shard::tests::(sockets|several)::",
         ["tests/without-io-uring", "env", "RINGWAY_TEST_SHARDS=2"],
     ),
 }
