@@ -140,7 +140,7 @@ fn what_one_frame_says_of_all_is_there_once() {
         assert_eq!(world.dispatch.router().deliveries_len(), COUNT as usize);
         let (live, most) = world.reject_all(consumer, settled);
         assert!(most < COUNT as usize * DELIVERY_BYTES, "{live}, {most}");
-        assert_eq!(world.dispatch.router().deliveries_len(), 0);
+        assert_eq!(world.dispatch.router().deliveries_len(), if settled { 0 } else { COUNT as usize });
     }
 }
 

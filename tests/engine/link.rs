@@ -561,8 +561,8 @@ fn ten_thousand_attaches_leak_nothing() {
 #[test]
 fn links_and_their_names_are_bounded() {
     let mut pair = Pair::opened(Settings::default());
-    pair.client.attach_sender(0, 0, &"n".repeat(2_048), "a");
-    pair.client.attach_sender(0, 1, &"n".repeat(2_049), "a");
+    pair.client.attach_sender(0, 0, &"n".repeat(4_096), "a");
+    pair.client.attach_sender(0, 1, &"n".repeat(4_097), "a");
     pair.pump();
     assert_eq!(pair.client.briefs(), ["attach", "attach", "detach amqp:invalid-field"]);
     pair.events.clear();

@@ -172,7 +172,7 @@ impl Table {
         let destinations = || pattern.keys.iter().filter_map(|key| self.keys.get(key));
         let is_allowed = |outlet: &Outlet| Some(outlet.connection) != excluded;
         let mut outlets: Vec<Outlet> =
-            destinations().flat_map(Destinations::outlets).cloned().filter(is_allowed).collect();
+            destinations().flat_map(Destinations::outlets).filter(|outlet| is_allowed(outlet)).cloned().collect();
         if outlets.is_empty() {
             let routes =
                 destinations().flat_map(|one| one.routers.iter()).filter_map(|router| self.routes.route(router));

@@ -73,8 +73,9 @@ impl Dispatch {
         if shard != self.shard {
             return self.outbox.push_message(shard, Message::LookupAnswer(ticket, answer), &[], &Payload::new());
         }
-        while let Some(pending) = self.link_routes.lookups.pending.pop_front_if(|pending| pending.ticket <= ticket) {
+        while self.link_routes.lookups.pending.front().is_some_and(|pending| pending.ticket <= ticket) {
             let lookups = &mut self.link_routes.lookups;
+            let Some(pending) = lookups.pending.pop_front() else { break };
             lookups.deadline = (!lookups.pending.is_empty()).then(|| now + TIMEOUT);
             let answer = if pending.ticket == ticket { answer } else { LookupAnswer::NotRouted };
             self.resume_attach(pending, answer, now);
