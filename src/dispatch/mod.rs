@@ -53,6 +53,7 @@ mod service;
 mod settlement;
 mod shares;
 mod trace;
+mod transfer;
 mod transport;
 
 pub(crate) use access::{AccessEvent, AccessRules, Authenticator, Conversation, SaslMessage};
@@ -67,17 +68,16 @@ pub use rows::{LinkRow, Page, RouterRow, Rows, Table};
 pub use service::{Answer, Request};
 pub(crate) use transport::TransportEvent;
 
-use crate::engine::{self, Engine, Event, LinkAnswer, RemoteAttach, RemoteError, Transfer, Transmit};
-use crate::ids::{ConnectionId, DeliveryId, LinkHandle, LinkId, Port, ShardId, WireDelivery};
+use crate::engine::{self, Engine, Event, LinkAnswer, RemoteAttach, RemoteError, Transmit};
+use crate::ids::{ConnectionId, LinkHandle, LinkId, Port, ShardId};
 use crate::limits;
 use crate::link::{Direction, Terminus};
 use crate::outcome::Fault;
 use crate::payload::{Packer, Pool, Range};
-use crate::routing::{Arrival, Attach, Router, RouterSettings};
+use crate::routing::{Attach, Router, RouterSettings};
 use crate::time::Time;
-use crate::wire;
 use annotations::Annotations;
-use anonymous::{take_held, Held, Looks};
+use anonymous::{take_held, Held};
 use away::Away;
 use direct::Runs;
 use events::Publisher;
@@ -567,80 +567,6 @@ impl Dispatch {
         self.unguard(id, now);
         self.connector_closed(id, error.as_deref());
         self.report(Report::ConnectionClosed { connection, error });
-    }
-
-    // ── deliveries ──
-
-    /// `tried`: the straight way was looked for, and there is none.
-    fn transfer(&mut self, id: ConnectionId, transfer: Transfer, tried: bool, now: Time) -> u64 {
-        self.deliveries_in += 1;
-        if let Some(peer) = find(&mut self.peers, id) {
-            peer.facts.last_delivery = Some(now);
-            if peer.edge.as_ref().is_some_and(|edge| edge.is_channel_link(transfer.link)) {
-                self.receive_report(id, transfer.wire, &transfer.payload, transfer.more, now);
-                return RARE_EVENT_COST;
-            }
-            if peer.neighbor.as_ref().is_some_and(|neighbor| neighbor.is_control_link(transfer.link)) {
-                self.receive_control(id, transfer.wire, &transfer.payload, transfer.more);
-                return RARE_EVENT_COST;
-            }
-        }
-        let Some(link) = transfer.token else { return 1 };
-        let Transfer { link: handle, wire, message_format, settled, more, payload, .. } = transfer;
-        let is_restricted = find(&mut self.peers, id).is_some_and(|peer| peer.facts.access.is_some());
-        let is_plain = !is_restricted && wire::annotations::are_absent(&payload);
-        let transfer = Held { wire, message_format, settled, payload, lent: 0, looks: Looks::default() };
-        match (is_plain, tried) {
-            (false, _) => self.look_into(id, (handle, link), transfer, more, now),
-            (true, false) => self.route(id, (handle, link), transfer, more, now),
-            (true, true) => self.unusual_transfer(id, (handle, link), transfer, more, now),
-        }
-    }
-
-    fn route(&mut self, id: ConnectionId, link: (LinkHandle, LinkId), transfer: Held, more: bool, now: Time) -> u64 {
-        let usual = !(more || self.annotations.are_used);
-        let unusual = if usual { self.pass_alone(id, link.1, transfer, now) } else { Some(transfer) };
-        unusual.map_or(1, |transfer| self.unusual_transfer(id, link, transfer, more, now))
-    }
-
-    fn unusual_transfer(
-        &mut self,
-        id: ConnectionId,
-        link: (LinkHandle, LinkId),
-        transfer: Held,
-        more: bool,
-        now: Time,
-    ) -> u64 {
-        // The message itself says where it goes; until that has arrived, it is held.
-        if self.router.is_anonymous(link.1) {
-            return self.look_for_to(id, link, transfer, more, now);
-        }
-        let Held { wire, message_format, settled, payload, .. } = transfer;
-        let arrival = Arrival { wire, message_format, settled, complete: !more, payload, to: None };
-        match link.1.shard() {
-            Some(owner) => return self.deliver_elsewhere(id, link.0, owner, arrival),
-            None => self.arrive(id, link.1, arrival, now),
-        }
-        1
-    }
-
-    #[inline]
-    fn arrive(&mut self, id: ConnectionId, link: LinkId, arrival: Arrival<'_>, now: Time) {
-        let wire = arrival.wire;
-        // What is settled and complete is never spoken of again.
-        let forgotten = arrival.settled && arrival.complete;
-        if let Some(delivery) = self.router.delivery(link, arrival, now) {
-            if !forgotten {
-                self.keep(id, wire, delivery);
-            }
-        }
-    }
-
-    #[inline]
-    fn keep(&mut self, id: ConnectionId, wire: WireDelivery, delivery: DeliveryId) {
-        if let Some(peer) = find(&mut self.peers, id) {
-            peer.engine.set_incoming_token(wire, delivery);
-        }
     }
 }
 

@@ -31,3 +31,8 @@ pub mod workload;
 pub mod world;
 
 pub use simulation::{run, run_plan, run_traced, Failure, Summary};
+
+/// `VecDeque::pop_front_if`, which needs Rust 1.93.
+fn pop_if<T>(queue: &mut std::collections::VecDeque<T>, is_due: impl FnOnce(&T) -> bool) -> Option<T> {
+    queue.front().is_some_and(is_due).then(|| queue.pop_front())?
+}

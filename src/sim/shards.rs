@@ -281,7 +281,9 @@ impl World {
     fn receive_parcels(&mut self, shard: usize) {
         for from in 0..self.shards.len() {
             let mut taken = false;
-            while let Some((_, parcel)) = self.shards[shard].lanes[from].pop_front_if(|(at, _)| *at <= self.now) {
+            while let Some((_, parcel)) =
+                crate::sim::pop_if(&mut self.shards[shard].lanes[from], |(at, _)| *at <= self.now)
+            {
                 taken = true;
                 self.shards[shard].dispatch.handle_parcel(ShardId(from as u16), parcel, self.now);
             }

@@ -293,7 +293,7 @@ impl Client {
 
     fn settle(&mut self, link: LinkHandle, now: Time) {
         let Behavior::Receive(receiver) = &self.behavior else { return };
-        while let Some((_, unsettled)) = self.in_service.pop_front_if(|(at, _)| *at <= now) {
+        while let Some((_, unsettled)) = crate::sim::pop_if(&mut self.in_service, |(at, _)| *at <= now) {
             if let Some(wire) = unsettled {
                 self.engine.dispose_incoming(wire, Some(State { kind: receiver.outcome, encoded: None }), true);
             }

@@ -207,14 +207,14 @@ impl Node {
         let shard = &mut self.shards[number];
         let sockets: Vec<_> = shard.sockets.iter().map(|(id, socket)| (id, socket.clone())).collect();
         let mut touched = Vec::with_capacity(256);
-        while let Some(update) = shard.updates.pop_front_if(|_| self.random.percent(90)) {
+        while let Some(update) = crate::sim::pop_if(&mut shard.updates, |_| self.random.percent(90)) {
             shard.dispatch.apply_network_update(update, now);
         }
         (self.observer)(true);
         for (id, socket) in &sockets {
             shard.read(*id, socket, &mut self.random, now);
         }
-        while let Some((from, parcel)) = shard.parcels.pop_front_if(|_| self.random.percent(90)) {
+        while let Some((from, parcel)) = crate::sim::pop_if(&mut shard.parcels, |_| self.random.percent(90)) {
             shard.dispatch.handle_parcel(from, parcel, now);
         }
         shard.dispatch.run(now, &mut touched);

@@ -45,7 +45,7 @@ impl Socket {
 
     pub fn read(&self, now: Time) -> Option<Range> {
         let mut shared = self.shared.borrow_mut();
-        let (_, bytes) = shared.segments[self.side].pop_front_if(|(at, _)| *at <= now)?;
+        let (_, bytes) = crate::sim::pop_if(&mut shared.segments[self.side], |(at, _)| *at <= now)?;
         shared.unread[self.side] -= bytes.len();
         Some(bytes)
     }

@@ -4,7 +4,7 @@ mod clients;
 mod node;
 mod traffic;
 
-pub use clients::{message, message_number, Clients, Link};
+pub use clients::{message, Clients, Link};
 pub use node::{connector, listener, section, Node, Program};
 pub use traffic::{check_all_traffic, Load};
 
