@@ -98,6 +98,11 @@ impl Management {
             Notification::Container(event) => self.handle_container_event(event),
             Notification::Connector(connector, event) => self.services.connectors.handle_event(connector, event),
             Notification::Network(event) => self.handle_network_event(event),
+            Notification::AnnotationsVersion(version) => self.reporter.borrow_mut().log().write(
+                crate::log::Module::Router,
+                crate::log::Level::Debug,
+                format_args!("Remote router annotations version: {version}"),
+            ),
             Notification::RouterRefused { connection, reason } => {
                 self.services.refusals.log(self.reporter.borrow_mut().log(), connection, reason)
             }

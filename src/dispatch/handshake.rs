@@ -81,6 +81,9 @@ impl Dispatch {
         peer.facts.cost = peer.facts.profile.cost.max(cost as u32);
         peer.facts.is_ringway = properties.get(ROLE).is_some();
         let objection = peer.facts.profile.objection(&self.router.settings().router_id, open, properties);
+        if let Some(version) = properties.get(ANNOTATIONS_VERSION).and_then(Value::as_integer) {
+            self.notify(Notification::AnnotationsVersion(version));
+        }
         objection.map(|fault| self.refuse_router(id, &fault)).is_none()
     }
 

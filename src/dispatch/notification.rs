@@ -32,6 +32,8 @@ pub(crate) enum Notification {
     Message(Box<super::CapturedMessage>),
     /// An event for the connector with this entity number.
     Connector(u64, super::ConnectorEvent),
+    /// A neighbor router announced this version of the annotations.
+    AnnotationsVersion(i64),
     /// Connection `[Cn]` was closed because of what the router at its other end is or did.
     RouterRefused {
         connection: u64,
