@@ -103,6 +103,11 @@ impl Management {
                 crate::log::Level::Debug,
                 format_args!("Remote router annotations version: {version}"),
             ),
+            Notification::DuplicateEdge { connection, edge_id } => self.reporter.borrow_mut().log().write(
+                crate::log::Module::Router,
+                crate::log::Level::Warning,
+                format_args!("[C{connection}] Duplicate edge id {edge_id:?}: replies may reach the wrong edge"),
+            ),
             Notification::RouterRefused { connection, reason } => {
                 self.services.refusals.log(self.reporter.borrow_mut().log(), connection, reason)
             }

@@ -32,6 +32,11 @@ pub(crate) enum Notification {
     Message(Box<super::CapturedMessage>),
     /// An event for the connector with this entity number.
     Connector(u64, super::ConnectorEvent),
+    /// The edge on connection `[Cn]` has the id of one that is already connected.
+    DuplicateEdge {
+        connection: u64,
+        edge_id: String,
+    },
     /// A neighbor router announced this version of the annotations.
     AnnotationsVersion(i64),
     /// Connection `[Cn]` was closed because of what the router at its other end is or did.

@@ -174,6 +174,16 @@ fn tracking_reports_consumers_elsewhere() {
 }
 
 #[test]
+fn a_duplicate_edge_id_is_logged() {
+    let (interior, mut clients) = (Node::interior(Ringway(3), "A", &[]), Clients::default());
+    for _ in 0..2 {
+        let (downlink, _) = play_edge(&mut clients, interior.edge_port, "E");
+        clients.until("the downlink is attached", |clients| clients[downlink].is_attached);
+    }
+    interior.wait_for_log("Duplicate edge id \"E\"");
+}
+
+#[test]
 fn a_client_cannot_pose_as_an_edge() {
     let (interior, mut clients) = (Node::interior(Ringway(1), "A", &[]), Clients::default());
     let (downlink, tracking) = play_edge(&mut clients, interior.port, "E");

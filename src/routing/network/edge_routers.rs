@@ -121,6 +121,12 @@ impl Router {
         self.network.edge_routers.connections.remove(&connection);
     }
 
+    /// Whether an edge with this id has a downlink here. Only the shard that owns the id knows.
+    pub(crate) fn has_downlink(&self, edge_id: &str) -> bool {
+        let address = self.table.find(Name::new(Class::EdgeRouter, edge_id)).and_then(|id| self.addresses.get(id));
+        address.is_some_and(|address| address.local_consumers() > 0)
+    }
+
     /// Registers an edge's downlink, which carries everything under `_edge/<edge_id>/`. It ends with `neighbor_down`.
     pub(crate) fn downlink_attached(
         &mut self,

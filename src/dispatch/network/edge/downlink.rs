@@ -3,7 +3,7 @@
 use super::{DOWNLINK_CAPABILITY, HEARTBEAT_ADDRESS, TRACKING_ADDRESS};
 use crate::dispatch::network::links::Kind;
 use crate::dispatch::network::{Neighbor, NextHop};
-use crate::dispatch::{address_of, find, Dispatch, Report};
+use crate::dispatch::{address_of, find, Dispatch, Notification, Report};
 use crate::engine::{LinkAnswer, RemoteAttach};
 use crate::ids::{ConnectionId, LinkHandle, Port};
 use crate::link::{Direction, Mode, Role, Terminus};
@@ -148,6 +148,11 @@ impl Dispatch {
         now: Time,
     ) {
         let Some(connection) = self.routing_connection(home) else { return };
+        // It is not refused: the other connection may be this edge's previous one, which has not timed out yet.
+        if self.router.has_downlink(edge_id) {
+            let connection = self.number(connection);
+            self.notify(Notification::DuplicateEdge { connection, edge_id: edge_id.to_owned() });
+        }
         let proxy = self.proxies.open_next_hop(home.shard, NextHop::new(home));
         self.router.downlink_attached(
             connection,
