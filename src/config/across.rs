@@ -18,6 +18,7 @@ pub(super) fn check(sections: &[Checked], default_mode: &str, report: &mut Repor
     names_apart(sections, report);
     super::security::check(sections, report);
     let mode = sections.iter().find(|section| section.entity.name == "router").and_then(|s| s.stated_choice("mode"));
+    super::brokers::check(sections, mode.unwrap_or(default_mode) == "standalone", report);
     for section in sections {
         if matches!(section.entity.name, "listener" | "connector") {
             role(section, mode.unwrap_or(default_mode), report);

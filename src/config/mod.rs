@@ -13,6 +13,7 @@
 //!   use, a host name that doesn't resolve).
 
 mod across;
+mod brokers;
 mod build;
 mod check;
 mod conf;

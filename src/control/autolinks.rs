@@ -20,6 +20,7 @@ const BATCH: usize = 128;
 
 struct Tracked {
     label: String,
+    address: String,
     /// By connection number.
     statuses: BTreeMap<u64, LinkStatus>,
 }
@@ -34,7 +35,10 @@ pub(super) struct AutoLinks {
 impl AutoLinks {
     fn track(&self, entity: &Entity, section: &Configured) -> Arc<AutoLink> {
         let label = entity.name.clone().unwrap_or_else(|| entity.identity.clone());
-        self.tracked.borrow_mut().insert(entity.number, Tracked { label, statuses: BTreeMap::new() });
+        self.tracked.borrow_mut().insert(
+            entity.number,
+            Tracked { label, address: section.text("address").unwrap_or_default(), statuses: BTreeMap::new() },
+        );
         let (is_incoming, is_fallback) =
             (section.text("direction").as_deref() == Some("in"), section.boolean("fallback"));
         Arc::new(AutoLink {
@@ -103,11 +107,11 @@ impl Management {
             LinkStatus::Active(_) => Some("Activated".to_owned()),
         };
         if let Some(event) = event {
-            let label = &tracked.label;
+            let Tracked { label, address, .. } = &tracked;
             self.reporter.borrow_mut().log().write(
                 Module::RouterCore,
                 Level::Info,
-                format_args!("Auto Link {event} '{label}' on {container}"),
+                format_args!("Auto Link {event} '{label}' on {container}, address {address}"),
             );
         }
         match status {

@@ -1,6 +1,7 @@
 //! Configurations: those that are accepted, and what is said of the others.
 
 mod any_text;
+mod brokers;
 mod conf;
 mod deployments;
 mod errors;

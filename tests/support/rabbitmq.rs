@@ -1,6 +1,6 @@
 //! A RabbitMQ broker on loopback, as `tests/run install` provides it.
 
-use super::router::{free_port, program};
+use super::router::free_port;
 use serde_json::json;
 use std::fs::File;
 use std::os::unix::process::CommandExt;
@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 fn installed(path: &str) -> PathBuf {
-    program().ancestors().nth(2).expect("the target directory").join(path)
+    PathBuf::from(env!("CARGO_BIN_EXE_ringway")).ancestors().nth(2).expect("the target directory").join(path)
 }
 
 pub struct RabbitMq {
