@@ -90,6 +90,10 @@ impl Router {
             // Something is to be said first.
             return None;
         }
+        // On an edge, an address can lead to the uplink even while its senders are diverted to the fallback.
+        if self.active_sender(inlet.link) != inlet.link {
+            return None;
+        }
         let envelope = self.links.get(inlet.link)?.sender()?.envelope();
         let (settled, path) = (inlet.settled || envelope.is_presettled, envelope.path);
         let address = self.addresses.get_mut(address_id)?;

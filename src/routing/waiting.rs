@@ -76,7 +76,7 @@ impl Router {
         }
         let below = self.packed_below(PACKED_BYTES_MAX);
 
-        if self.own_consumers(address_id) > 0 {
+        if self.own_consumers(address_id) > 0 || self.active_sender(inlet.link) != inlet.link {
             return 0;
         }
         let (Some(link), Some(address)) = (self.links.get_mut(inlet.link), self.addresses.get_mut(address_id)) else {

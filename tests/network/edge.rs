@@ -184,6 +184,22 @@ fn a_duplicate_edge_id_is_logged() {
 }
 
 #[test]
+fn a_diverted_sender_keeps_its_credit_after_anonymous_messages() {
+    let rule = section("address", "prefix: jobs; enableFallback: yes");
+    let interior = Node::start(Ringway(1), "interior", "A", &rule);
+    let edge = Node::start(Ringway(1), "edge", "E", &(rule + &connector(interior.edge_port, "edge")));
+    let mut clients = Clients::default();
+    clients.connect(interior.port, "store");
+    attach_receiver(&mut clients, "jobs", &["qd.fallback"]);
+    let anonymous = clients.sender(edge.port, None);
+    clients.probe(anonymous, Some("jobs"), |clients| clients[anonymous].count(Accepted) > 0);
+    let sender = clients.sender(edge.port, Some("jobs"));
+    clients.queue(sender, None, 600);
+    clients.flush(sender);
+    assert_eq!(clients[sender].count(Accepted), 600);
+}
+
+#[test]
 fn a_client_cannot_pose_as_an_edge() {
     let (interior, mut clients) = (Node::interior(Ringway(1), "A", &[]), Clients::default());
     let (downlink, tracking) = play_edge(&mut clients, interior.port, "E");
