@@ -9,6 +9,7 @@ use crate::payload::Range;
 use crate::security::Login;
 use crate::time::Time;
 use clap::Args;
+use std::ffi::OsStr;
 use std::io::ErrorKind;
 use std::net::{TcpStream, ToSocketAddrs};
 use std::path::PathBuf;
@@ -17,12 +18,28 @@ use std::time::{Duration, Instant};
 /// Bytes of one read.
 const READ_BYTES: usize = 64 * 1024;
 
+/// Parses a URL option. clap's own parser would repeat an invalid value, including its password.
+#[derive(Clone)]
+pub(super) struct UrlParser;
+
+impl clap::builder::TypedValueParser for UrlParser {
+    type Value = Url;
+
+    fn parse_ref(&self, _: &clap::Command, option: Option<&clap::Arg>, value: &OsStr) -> Result<Url, clap::Error> {
+        value.to_str().map_or_else(|| Err("the URL is not UTF-8".to_owned()), str::parse::<Url>).map_err(|reason| {
+            let option = option.map(ToString::to_string).unwrap_or_default();
+            let text = format!("invalid value for '{option}': {reason}\n");
+            clap::Error::raw(clap::error::ErrorKind::ValueValidation, text)
+        })
+    }
+}
+
 /// Where to connect to, and as whom.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Connection options")]
 pub struct ConnectOptions {
     /// The router to connect to: [amqp[s]://][user:password@]host[:port][/address]
-    #[arg(short = 'b', long = "bus", value_name = "URL", default_value = "0.0.0.0")]
+    #[arg(short = 'b', long = "bus", value_name = "URL", default_value = "0.0.0.0", value_parser = UrlParser)]
     pub bus: Url,
     /// Seconds to wait for a connection, and for each answer
     #[arg(short = 't', long, value_name = "SECS", default_value_t = 5.0)]

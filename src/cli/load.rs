@@ -27,7 +27,7 @@ pub struct LoadArguments {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(..=100_000))]
     receivers: Option<u32>,
     /// Connect the receivers to this router instead of --bus; the other connection options apply to both
-    #[arg(long, value_name = "URL")]
+    #[arg(long, value_name = "URL", value_parser = super::connect::UrlParser)]
     receiver_bus: Option<Url>,
     /// Links per connection, on consecutive addresses; a sender uses them in rotation
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=65_535))]

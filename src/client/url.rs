@@ -36,12 +36,13 @@ impl std::fmt::Display for Url {
 impl std::str::FromStr for Url {
     type Err = String;
 
+    /// Errors quote nothing: any part of a malformed URL may be the password.
     fn from_str(text: &str) -> Result<Url, String> {
         let (scheme, rest) = text.split_once("://").unwrap_or(("amqp", text));
         let is_tls = match scheme {
             "amqp" => false,
             "amqps" => true,
-            _ => return Err(format!("'{text}': the scheme is amqp or amqps, not '{scheme}'")),
+            _ => return Err("the scheme must be amqp or amqps".to_owned()),
         };
         let (authority, address) = match rest.split_once('/') {
             Some((authority, address)) => (authority, Some(decode(address))),
@@ -55,8 +56,7 @@ impl std::str::FromStr for Url {
             Some((user, password)) => (given(user), given(password)),
             None => (None, None),
         };
-        let (host, port) =
-            host_and_port(place).ok_or_else(|| format!("'{text}': '{place}' is no host or host:port"))?;
+        let (host, port) = host_and_port(place).ok_or("expected host or host:port; write '/' in a password as %2F")?;
         let port = port.unwrap_or(if is_tls { PORT_AMQPS } else { PORT_AMQP });
         let address = address.filter(|address| !address.is_empty());
         Ok(Url { is_tls, user, password, host: host.to_owned(), port, address })

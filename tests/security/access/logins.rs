@@ -231,3 +231,13 @@ fn case_08_external_is_decided_for_any_initial_response() {
         assert_eq!(Frame::cut(&mut frames).unwrap().number(0), code, "{login}");
     }
 }
+
+#[test]
+fn an_invalid_url_is_not_echoed() {
+    for option in ["stat -b", "manage query -b", "top -b", "load -b", "load --receiver-bus"] {
+        for url in ["ann:hunter@127.0.0.1:x", "ws://ann:hunter@127.0.0.1", "ann:hunter/2@127.0.0.1", "ann:hunter"] {
+            let error = run(Command::new(program()).args(option.split(' ')).arg(url), "").unwrap_err();
+            assert!(error.contains("bus <URL>") && !error.contains("hunter"), "{error}");
+        }
+    }
+}
