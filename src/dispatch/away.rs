@@ -594,6 +594,7 @@ impl Dispatch {
             }
             Err(fault) => {
                 peer.engine.refuse_link(link, &fault);
+                self.link_forgotten(id, link);
                 let condition = fault.condition;
                 self.report(Report::LinkRefused { connection, name, address, direction, condition });
             }

@@ -79,7 +79,8 @@ impl Dispatch {
         let properties = open.properties.as_deref().and_then(|raw| Map::parse(raw).ok()).unwrap_or_default();
         let cost = properties.get(COST).and_then(Value::as_integer).unwrap_or(1).clamp(1, i32::MAX.into());
         peer.facts.cost = peer.facts.profile.cost.max(cost as u32);
-        peer.facts.is_ringway = properties.get(ROLE).is_some();
+        // A client must not gain a router's exemptions from the memory limits by sending the property.
+        peer.facts.is_ringway = peer.facts.profile.is_router() && properties.get(ROLE).is_some();
         let objection = peer.facts.profile.objection(&self.router.settings().router_id, open, properties);
         if let Some(version) = properties.get(ANNOTATIONS_VERSION).and_then(Value::as_integer) {
             self.notify(Notification::AnnotationsVersion(version));

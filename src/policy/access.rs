@@ -107,6 +107,15 @@ impl Access {
         }
     }
 
+    /// Returns whether a link route may pass on an address that `check_link` allowed and `qualify` returned.
+    ///
+    /// Routing ignores a scheme and host, but a broker may not: it can read `queue://secret,a/q` as a list of queues.
+    pub fn may_forward(&self, direction: Direction, text: &str) -> bool {
+        let bare = text.strip_prefix('/').unwrap_or(text);
+        let is_url = bare.strip_suffix(['.', '/']).unwrap_or(bare) != normalise(text);
+        !is_url || self.tenant.is_none() && self.is_listed(direction, text, "")
+    }
+
     /// Checks the destination of an anonymous sender's message. Returns the address to route by, or `None` to deny.
     pub fn destination<'a>(&self, to: &'a str, buffer: &'a mut AddressBuffer) -> Option<&'a str> {
         let (address, routed) = (normalise(to), self.qualify(to, buffer));

@@ -14,6 +14,7 @@ use crate::mesh::Message;
 use crate::network::{AddressChange, AddressDelta, DistributionHint, NeighborConnection, NetworkEvent, NetworkUpdate};
 use crate::outcome::Fault;
 use crate::payload::Payload;
+use crate::policy::Denied;
 use crate::routing::normalise;
 use crate::time::Time;
 use crate::wire::encode;
@@ -191,6 +192,15 @@ impl Dispatch {
         outlet: Outlet,
     ) {
         let (Some(peer), Some(direction)) = (find(&mut self.peers, id), attach.direction) else { return };
+        if let (Some(access), Terminus::Node { address: Some(text), .. }) = (&peer.facts.access, &attach.terminus) {
+            if !access.may_forward(direction, text) {
+                let denied = if direction == Direction::Incoming { Denied::Sender } else { Denied::Receiver };
+                let request = format_args!("Attach routed link '{text:.255}'");
+                self.deny(id, denied, request, "the scheme and host in the address", self.router.now());
+                let fault = Fault::link("amqp:unauthorized-access", "link disallowed by local policy");
+                return self.refuse_routed(id, link, attach, &fault);
+            }
+        }
         let Some(mut fields) = peer.engine.peer_attach(link).cloned() else { return };
         let asked = node(&fields, direction).unwrap_or_default();
         let is_resumable = asked.timeout > 0 || asked.expiry_policy == Some("never");

@@ -116,6 +116,7 @@ impl Dispatch {
         } else {
             let condition = "qd:forbidden";
             engine.refuse_link(link, &Fault::link(condition, "this connection does not accept the router link"));
+            self.link_forgotten(id, link);
             self.report(Report::LinkRefused {
                 connection,
                 name: attach.name.clone(),

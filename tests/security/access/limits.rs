@@ -124,3 +124,35 @@ fn changes_apply_to_new_connections() {
     edit("create", json!({"hostname": "v", "maxConnections": 2, "groups": everybody(json!({}))})).unwrap();
     assert!(server.session("", "v").is_none());
 }
+
+#[test]
+fn links_that_routing_refuses_do_not_count() {
+    let sections = section("address", "prefix: closed; distribution: unavailable")
+        + &policy("")
+        + &vhost("v", "", everybody(json!({"maxSenders": 1})));
+    let server = Server::start("", "", &sections);
+    let mut raw = server.session("", "v").unwrap();
+    let mut router_target = vec![Value::Null; 6];
+    router_target.push(symbol("qd.router"));
+    let special = [
+        sender_attach("refused", 0, "_$qd.edge_addr_tracking"),
+        sender_attach("refused", 0, "").with(attach::TARGET, described(TARGET, router_target)),
+    ];
+    // These addresses are on both shards.
+    for frame in (0..8).map(|index| sender_attach("refused", 0, &format!("closed.{index}"))).chain(special) {
+        assert!(try_attach(&mut raw, frame).is_err_and(|condition| condition != LIMIT_EXCEEDED));
+        assert!(may_send(&mut raw, "q"));
+    }
+}
+
+/// A Ringway edge's heartbeat link gets 250 credits and a session that is exempt from the memory limits.
+#[test]
+fn a_client_that_claims_to_be_ringway_gets_an_ordinary_heartbeat_link() {
+    let server = Server::start("", "", "");
+    let claim = Value::Map(vec![(symbol("qd.ringway-role"), "normal".into())]);
+    let mut raw = Raw::open_with(&server.router, open_frame("client").with(open::PROPERTIES, claim)).0;
+    raw.begin(0);
+    let link = raw.attach_sender(0, "_$qd.edge_heartbeat");
+    raw.wait_for_limit(&link, 1);
+    assert_eq!(raw.limit(&link), Some(2));
+}

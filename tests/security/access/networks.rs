@@ -95,3 +95,27 @@ fn routed_links_are_checked_and_carry_the_tenant() {
     raw.expect_error(DETACH, detach::ERROR, UNAUTHORIZED);
     consumer.close();
 }
+
+#[test]
+fn a_routed_url_must_be_allowed_as_the_broker_sees_it() {
+    let broker = Server::start("id: broker", "", "");
+    let sections = [
+        section("connector", &format!("name: broker; role: route-container; port: {}", broker.router.port)),
+        section("linkRoute", "prefix: q; direction: in; connection: broker"),
+        section("linkRoute", "prefix: q; direction: out; connection: broker"),
+        policy(""),
+        vhost("v", "", everybody(json!({"targets": "q", "sources": "q"}))),
+    ];
+    let server = Server::start("", "", &sections.concat());
+    wait_until("the link routes", || server.query("linkRoute").iter().all(|route| route["operStatus"] == "active"));
+    let url = "queue://secret,a/q";
+    for (hostname, address, expected) in [("v", "q", true), ("v", "/q", true), ("v", url, false), ("admin", url, true)]
+    {
+        let mut raw = server.session("", hostname).unwrap();
+        assert_eq!(
+            [may_send(&mut raw, address), may_receive(&mut raw, address)],
+            [expected; 2],
+            "{hostname} {address}"
+        );
+    }
+}

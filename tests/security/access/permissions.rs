@@ -198,3 +198,19 @@ fn a_rejected_message_returns_its_credit() {
         expect_body(&mut consumer, "valid");
     }
 }
+
+/// The rules that docs/policy.md gives for `allowAdminStatusUpdate` in a network.
+#[test]
+fn targets_keep_a_user_from_the_management_of_other_routers() {
+    let group = json!({"targets": null, "targetPattern": "$management, _topo/0/*/temp/*, _edge/*/temp/*"});
+    let server = restricted("mode: interior; id: near", "", group);
+    let mut raw = server.session("", "").unwrap();
+    assert!(may_send(&mut raw, "$management"));
+    let link = raw.attach(anonymous_attach(0));
+    for (id, router) in (0..).zip(["_topo/0/far", "amqp:/_topo/all/far", "_topo/0/all", "/_edge/far"]) {
+        let address = format!("{router}/$management");
+        assert!(!may_send(&mut raw, &address), "{address}");
+        send(&mut raw, &link, id, &message("", &address, ""));
+        expect_denied(&mut raw, id);
+    }
+}

@@ -55,6 +55,7 @@ impl Dispatch {
         let (connection, condition) = (self.number(id), "qd:forbidden");
         if let (None, Some(engine)) = (accepted.flatten(), self.engine(id)) {
             engine.refuse_link(link, &Fault::link(condition, "this connection does not accept the edge router link"));
+            self.link_forgotten(id, link);
             self.report(Report::LinkRefused {
                 connection,
                 name: attach.name.clone(),
