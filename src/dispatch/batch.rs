@@ -54,9 +54,10 @@ pub(super) struct Egress<'a> {
     proxies: &'a mut Proxies,
     annotations: &'a mut Annotations,
     shard: ShardId,
+    shards: u16,
     /// Set by [`Egress::room_for`].
     pub exit: Option<Exit>,
-    /// Set instead of `exit` if the batch is for a neighbor on another shard.
+    /// Set instead of `exit` if the batch goes through a neighbor's queue, on this or another shard.
     pub distant: Option<NeighborConnection>,
 }
 
@@ -90,8 +91,13 @@ impl Egress<'_> {
         let (rewriter, mut port, mut router_link) = (&mut self.annotations.rewriter, outlet.port, None);
         if let Some(label) = outlet.label {
             let neighbor = self.proxies.next_hop(port.connection)?.connection;
-            if neighbor.shard != self.shard {
-                rewriter.prepare(bytes(items.first()?), Recipient::Router { label, is_stream: false });
+            rewriter.prepare(bytes(items.first()?), Recipient::Router { label, is_stream: false });
+            let mut is_behind_queue = || {
+                find(self.peers, neighbor.id)
+                    .and_then(|peer| peer.neighbor.as_ref()?.clear_link(rewriter.priority()))
+                    .is_none()
+            };
+            if neighbor.shard != self.shard || self.shards > 1 && is_behind_queue() {
                 self.distant = Some(neighbor);
                 let mut size = 0;
                 let fits = |item: &&Arrived| {
@@ -123,8 +129,21 @@ impl Egress<'_> {
 impl Dispatch {
     #[inline(always)]
     pub(super) fn egress(&mut self) -> (&mut Router, Egress<'_>) {
-        let Dispatch { router, peers, outputs, pending, proxies, annotations, shard, .. } = self;
-        (router, Egress { peers, outputs, pending, proxies, annotations, shard: *shard, exit: None, distant: None })
+        let Dispatch { router, peers, outputs, pending, proxies, annotations, shard, shards, .. } = self;
+        (
+            router,
+            Egress {
+                peers,
+                outputs,
+                pending,
+                proxies,
+                annotations,
+                shard: *shard,
+                shards: *shards,
+                exit: None,
+                distant: None,
+            },
+        )
     }
 
     /// Call it after a batch was written.

@@ -25,6 +25,7 @@ pub(super) struct Crossing {
     pub to: String,
     bytes: Vec<u8>,
     arrived: Vec<Arrived>,
+    outgoing: Vec<Arrived>,
     settled: Vec<Settled>,
 }
 
@@ -109,7 +110,7 @@ impl Dispatch {
         let (rewriter, mut payload_bytes, mut cost) = (&self.annotations.rewriter, 0, 0);
         for item in items {
             let (id, bytes) = (
-                item.delivery.elsewhere(self.shard),
+                self.id_at(neighbor, item.delivery),
                 item.bytes as usize - rewriter.removed() + rewriter.inserted().len(),
             );
             self.crossing.put([id.index, id.generation, bytes as u32]);
@@ -126,7 +127,14 @@ impl Dispatch {
             payload_bytes,
         };
         self.with_pressure(hop, outbound.priority, cost, |dispatch| {
-            dispatch.post_batch(neighbor.shard, batch, &Payload::new())
+            if neighbor.shard != dispatch.shard {
+                return dispatch.post_batch(neighbor.shard, batch, &Payload::new());
+            }
+            let mut bytes = std::mem::take(&mut dispatch.crossing.bytes);
+            let (table, payload) = bytes.split_at(items.len() * size_of::<Item>());
+            dispatch.unpack_transmit(neighbor.id, neighbor.shard, outbound, table, payload);
+            bytes.clear();
+            dispatch.crossing.bytes = bytes;
         });
     }
 
@@ -200,13 +208,7 @@ impl Dispatch {
                 self.route_forwarded(from, port, &run, std::str::from_utf8(to).unwrap_or_default(), &mut arrived, now);
             }
             BatchKind::Transmit { connection, outbound } => {
-                let mut end = 0;
-                arrived.extend(items_in(table).map(|[index, generation, bytes]| {
-                    end += bytes;
-                    Arrived { delivery_id: 0, start: end - bytes, bytes, delivery: DeliveryId { index, generation } }
-                }));
-                let messages = self.packer.pack(payload);
-                self.transmit_batch(connection, from, outbound, &arrived, &messages);
+                self.unpack_transmit(connection, from, outbound, table, payload);
             }
             BatchKind::ConsumerSettled { session, state } => {
                 let known = |[index, generation, id]: Item| {
@@ -237,6 +239,26 @@ impl Dispatch {
         if let Some((link, kind)) = self.link_token(port.connection, port.link).zip(outcome) {
             self.router.count_on_link(link, |counters| counters.outcomes(kind, count));
         }
+    }
+
+    fn unpack_transmit(
+        &mut self,
+        connection: ConnectionId,
+        from: ShardId,
+        outbound: Outbound,
+        table: &[u8],
+        payload: &[u8],
+    ) {
+        let mut items = std::mem::take(&mut self.crossing.outgoing);
+        let mut end = 0;
+        items.extend(items_in(table).map(|[index, generation, bytes]| {
+            end += bytes;
+            Arrived { delivery_id: 0, start: end - bytes, bytes, delivery: DeliveryId { index, generation } }
+        }));
+        let messages = self.packer.pack(payload);
+        self.transmit_batch(connection, from, outbound, &items, &messages);
+        items.clear();
+        self.crossing.outgoing = items;
     }
 
     fn route_forwarded(

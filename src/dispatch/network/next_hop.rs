@@ -102,7 +102,7 @@ impl Dispatch {
     }
 
     /// Returns the id by which the neighbor's shard knows a delivery of this one.
-    fn id_at(&self, neighbor: NeighborConnection, delivery: DeliveryId) -> DeliveryId {
+    pub(in crate::dispatch) fn id_at(&self, neighbor: NeighborConnection, delivery: DeliveryId) -> DeliveryId {
         if neighbor.shard == self.shard {
             delivery
         } else {

@@ -24,11 +24,19 @@ struct Entry {
     settlement: Option<Option<State>>,
 }
 
+impl Entry {
+    fn ranges(&self) -> &[Range] {
+        self.payload.as_ref().map_or(&[], Payload::ranges)
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Queue {
     entries: VecDeque<Entry>,
     /// Sent bytes that their shard does not know about yet, by shard.
     unreported: Vec<usize>,
+    /// Reused by `send_queued_batch`.
+    batch: Vec<Arrived>,
 }
 
 impl Queue {
@@ -85,7 +93,7 @@ impl Dispatch {
         while self.send_next(id, outbound.priority).is_some() {}
     }
 
-    /// Sends another shard's batch at once as far as the data link has room, and queues the rest.
+    /// Sends a batch at once as far as the data link has room, and queues the rest.
     pub(in crate::dispatch) fn transmit_batch(
         &mut self,
         id: ConnectionId,
@@ -141,8 +149,37 @@ impl Dispatch {
             self.flush_control(id);
         }
         for priority in (0..PRIORITIES).rev().filter(|priority| is_queued[*priority]) {
-            while self.send_next(id, priority as u8).is_some() {}
+            while self.send_queued_batch(id, priority as u8).or_else(|| self.send_next(id, priority as u8)).is_some() {}
         }
+    }
+
+    /// Sends the leading entries of a queue that are alike and fit one frame each. Returns `None` if there are none.
+    fn send_queued_batch(&mut self, id: ConnectionId, priority: u8) -> Option<()> {
+        let (neighbor, engine) = self.neighbor_engine(id)?;
+        let link = neighbor.data_link(priority)?;
+        let Queue { entries, batch, .. } = &mut neighbor.queues[usize::from(priority)];
+        let kind_of = |entry: &Entry| (entry.owner, entry.outbound.message_format, entry.outbound.settled);
+        let kind @ (owner, message_format, settled) = kind_of(entries.front()?);
+        let item = |entry: &Entry| match entry.ranges() {
+            [range] if kind_of(entry) == kind && entry.settlement.is_none() => {
+                Some(Arrived { delivery_id: 0, start: 0, bytes: range.len() as u32, delivery: entry.outbound.delivery })
+            }
+            _ => None,
+        };
+        batch.clear();
+        batch.extend(
+            entries.iter().take(crate::run::RUN_MAX.min(engine.send_credit(link.handle) as usize)).map_while(item),
+        );
+        let sent = Some(&batch[..engine.room_for(link.handle, batch)]).filter(|sent| !sent.is_empty())?;
+        engine.send_spliced(link.handle, (message_format, settled), sent, Splice { removed: 0, inserted: &[] }, |at| {
+            &entries[at].ranges()[0]
+        });
+        let (count, cost) = (sent.len(), sent.iter().map(|item| cost_bytes(item.bytes as usize)).sum());
+        entries.drain(..count);
+        self.deliveries_out += count as u64;
+        self.router.count_on_link(link.token, |counters| counters.arrived_run(count as u32, settled));
+        self.report_dequeued(id, owner, priority, cost);
+        Some(())
     }
 
     /// Sends the first entry of a queue. Returns `None` if there is none or it must wait.
