@@ -189,13 +189,6 @@ impl Checked {
         self.integer(name).and_then(|number| u32::try_from(number).ok()).unwrap_or(0)
     }
 
-    pub fn list(&self, name: &str) -> Vec<String> {
-        match self.value(name) {
-            Some(Value::List(items)) => items,
-            _ => Vec::new(),
-        }
-    }
-
     /// What went wrong, with the section's name in front.
     pub fn error(&self, attribute: &str, text: impl AsRef<str>, report: &mut Report) {
         report.error(self.line(attribute), format!("{}: {}", self.entity.name, text.as_ref()));
