@@ -9,6 +9,7 @@ use crate::outcome::{State, StateKind};
 use crate::payload::Payload;
 use serde_json::{json, Map, Value};
 use std::collections::HashMap;
+use std::time::{Duration, Instant};
 
 /// Rows that are asked for at once.
 pub const PAGE_ROWS: usize = 500;
@@ -16,6 +17,10 @@ pub const PAGE_ROWS: usize = 500;
 const CREDIT: u32 = 10;
 const SENDER: LinkId = LinkId { index: 0, generation: 0 };
 const RECEIVER: LinkId = LinkId { index: 1, generation: 0 };
+/// Reaches management from a `multiTenant` listener, where `$management` gets the tenant's prefix.
+const LOCAL_MANAGEMENT: &str = "_local/$management";
+/// How long `$management` may withhold credit before `LOCAL_MANAGEMENT` is tried as well.
+const CREDIT_WAIT: Duration = Duration::from_secs(1);
 
 /// Which router's node is asked.
 #[derive(clap::Args, Clone, Debug, Default)]
@@ -93,7 +98,42 @@ impl Agent {
             known: HashMap::new(),
         };
         agent.wait_links()?;
+        if agent.address == "$management" {
+            agent.find_management().map_err(|failure| agent.in_words(failure))?;
+        }
         Ok(agent)
+    }
+
+    /// Waits for credit, and switches to `LOCAL_MANAGEMENT` if that grants it first.
+    fn find_management(&mut self) -> Result<(), Failure> {
+        let (start, deadline) = (Instant::now(), self.connection.deadline());
+        let mut until = start + CREDIT_WAIT.min((deadline - start) / 2);
+        let mut spare = None;
+        while !self.has_credit {
+            let event = match self.connection.wait_event(until, "credit") {
+                Err(Failure::Timeout(_)) if until < deadline => {
+                    until = deadline;
+                    spare = self.connection.client.sender(self.session, SENDER, "local", Some(LOCAL_MANAGEMENT));
+                    continue;
+                }
+                event => event?,
+            };
+            match event {
+                Event::Credit { link, delivery_count, limit, .. } if Some(link) == spare && limit != delivery_count => {
+                    spare = Some(std::mem::replace(&mut self.sender, link));
+                    self.address = LOCAL_MANAGEMENT.to_owned();
+                }
+                // Policy may allow only `$management`, which may just be slow.
+                Event::LinkEnded { link, .. } if Some(link) == spare => spare = None,
+                _ => {}
+            }
+            self.note_credit(&event);
+            self.link_trouble(&event)?;
+        }
+        if let Some(link) = spare {
+            self.connection.client.engine.close_link(link);
+        }
+        Ok(())
     }
 
     /// From now on another node is asked.
@@ -151,8 +191,12 @@ impl Agent {
         if *link != self.sender && *link != self.receiver {
             return Ok(());
         }
-        let what = if *link == self.sender { self.address.as_str() } else { "replies" };
+        let what = if *link == self.sender { self.address.as_str() } else { "the reply link" };
         Err(Failure::new(match error {
+            Some(error) if error.condition == "amqp:unauthorized-access" => format!(
+                "{what}: {}: {}; for management, the user's group needs allowDynamicSource and the target {}",
+                error.condition, error.description, self.address
+            ),
             Some(error) => format!("{what}: {}: {}", error.condition, error.description),
             None => format!("{what}: the peer ended the link"),
         }))
@@ -196,10 +240,22 @@ impl Agent {
         let address = &self.address;
         match failure {
             Failure::Timeout(_) if !self.has_credit => {
-                Failure::Timeout(format!("time-out: nobody takes requests for {address}; is there such a router?"))
+                Failure::Timeout(format!("time-out: nobody takes requests for {address}; {}", self.advice()))
             }
             Failure::Timeout(text) => Failure::Timeout(format!("{text} from {address}")),
             other => other,
+        }
+    }
+
+    /// Suggests why the management address has no consumer.
+    fn advice(&self) -> &'static str {
+        match self.address.split('/').next() {
+            Some("_topo") => "is there such a router? For an edge router, use -d",
+            Some("_edge") => "is there such a router? For an interior router, use -r",
+            Some("$management") if !self.has_credit => {
+                "on a multiTenant listener, the user's group needs the target _local/$management"
+            }
+            _ => "is there such a router?",
         }
     }
 
@@ -211,7 +267,7 @@ impl Agent {
             Some(StateKind::Modified) => "undeliverable",
             _ => return Ok(()),
         };
-        Err(Failure::new(format!("{}: the request was {why}; is there such a router?", self.address)))
+        Err(Failure::new(format!("{}: the request was {why}; {}", self.address, self.advice())))
     }
 
     /// Gathers a reply's frames; gives the message when it is whole.

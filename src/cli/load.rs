@@ -8,7 +8,7 @@ use crate::load::{self, cpu_time, Backend, Dial, End, Figures, Moment, Plan, Sha
 use clap::{ArgAction, Args};
 use serde_json::{json, Value};
 use std::fmt::Write;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Generates load on any AMQP 1.0 peer, and measures throughput and latency
 ///
@@ -106,13 +106,19 @@ pub fn run(arguments: &LoadArguments) -> Result<String, Failure> {
     let plan = arguments.plan()?;
     let dial = arguments.dial(&arguments.connect.bus)?;
     let mut progress = Progress::default();
+    let mut warmed_up = Instant::now();
     let (mut cpu_before, mut cpu_after) = (None, None);
     let cpu = || arguments.router_pid.iter().copied().map(cpu_seconds).sum::<Result<f64, Failure>>();
     cpu()?;
     let figures = load::run_with(plan.clone(), arguments.shape()?, dial, |moment| match moment {
-        Moment::Measuring => cpu_before = cpu().ok().filter(|_| !arguments.router_pid.is_empty()),
+        Moment::Measuring => {
+            warmed_up = Instant::now();
+            cpu_before = cpu().ok().filter(|_| !arguments.router_pid.is_empty());
+        }
         Moment::Measured => cpu_after = cpu().ok(),
-        Moment::Progress { sent, received } if !arguments.quiet => progress.tell(sent, received),
+        Moment::Progress { sent, received } if !arguments.quiet => {
+            progress.tell(plan.warm_up + warmed_up.elapsed(), sent, received)
+        }
         Moment::Progress { .. } => {}
     });
     let figures = figures.map_err(|error| Failure::new(format!("{}: {error}", arguments.connect.bus)))?;
@@ -200,15 +206,17 @@ fn cpu_seconds(pid: i32) -> Result<f64, Failure> {
 
 #[derive(Default)]
 struct Progress {
-    seconds: u64,
+    elapsed: Duration,
     received: u64,
 }
 
 impl Progress {
-    fn tell(&mut self, sent: u64, received: u64) {
-        self.seconds += 1;
+    /// The time and the counts include the warm-up.
+    fn tell(&mut self, elapsed: Duration, sent: u64, received: u64) {
+        let interval = elapsed - std::mem::replace(&mut self.elapsed, elapsed);
         let came = received - std::mem::replace(&mut self.received, received);
-        eprintln!("{:4} s  sent {sent}, received {received} ({came}/s)", self.seconds);
+        let rate = came as f64 / interval.as_secs_f64();
+        eprintln!("{:4} s  sent {sent}, received {received} ({rate:.0}/s)", elapsed.as_secs());
     }
 }
 
@@ -240,7 +248,12 @@ fn text(plan: &Plan, figures: &Figures, cpu_a_message: Option<f64>) -> String {
     let scope = if plan.warm_up.is_zero() { "" } else { " (including the warm-up)" };
     line("outcomes", format!("{} accepted{}{scope}", outcomes.accepted, others.collect::<String>()));
     if plan.senders > 0 && plan.copies > 0 {
-        line("lost", format!("{} of {}{scope}", figures.lost, figures.sent * plan.copies));
+        // A message is not lost if its sender was told that it failed.
+        let returned = figures.lost.min((outcomes.released + outcomes.modified + outcomes.rejected) * plan.copies);
+        if returned > 0 {
+            line("returned", format!("{returned} did not arrive and were released, modified or rejected"));
+        }
+        line("lost", format!("{} of {}{scope}", figures.lost - returned, figures.sent * plan.copies));
     }
     if let Some(microseconds) = cpu_a_message {
         line("router CPU", format!("{microseconds:.3} µs a message"));

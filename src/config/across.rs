@@ -35,6 +35,9 @@ pub(super) fn check(sections: &[Checked], default_mode: &str, report: &mut Repor
                 prefix_or_pattern(section, report);
                 one_of(section, "containerId", "connection", report);
             }
+            "router" if mode == Some("edge") && !sections.iter().any(is_uplink) => {
+                section.warning("mode", "this edge router has no uplink: add a connector with 'role: edge'", report);
+            }
             "autoLink" => auto_link(section, report),
             "sslProfile" | "authServicePlugin" | "exchange" if section.name().is_none() => {
                 section.error("", "'name' is needed: others refer to it", report);
@@ -44,6 +47,10 @@ pub(super) fn check(sections: &[Checked], default_mode: &str, report: &mut Repor
         super::tls::check(section, report);
         references(section, sections, report);
     }
+}
+
+fn is_uplink(section: &Checked) -> bool {
+    section.entity.name == "connector" && section.stated_choice("role") == Some("edge")
 }
 
 /// Entities of which a file has one at most.
@@ -73,7 +80,11 @@ fn role(section: &Checked, mode: &str, report: &mut Report) {
     let Some(role @ ("inter-router" | "edge")) = section.stated_choice("role") else { return };
     let text = match (section.entity.name, mode, role) {
         (_, "standalone", _) => {
-            "role='standalone' not allowed to connect to or accept connections from other routers.".to_string()
+            let needed = if (section.entity.name, role) == ("connector", "edge") { "edge" } else { "interior" };
+            format!(
+                "role='standalone' not allowed to connect to or accept connections from other routers. \
+                 Set 'mode: {needed}' in the router section."
+            )
         }
         (_, "edge", "inter-router") | ("listener", "edge", "edge") => {
             format!("role='{role}' only allowed with router mode='interior'")

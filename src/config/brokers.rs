@@ -28,6 +28,12 @@ pub(super) fn check(sections: &[Checked], is_standalone: bool, report: &mut Repo
             );
         }
     }
+    // In a network, another router may have the container.
+    for route in of(&["linkRoute"]).filter(|_| is_standalone) {
+        if route.stated("connection").or(route.stated("containerId")).is_none() {
+            route.warning("", "leads nowhere without 'connection' or 'containerId'", report);
+        }
+    }
     // In a network, the address may be configured only on the clients' routers.
     let has_fallback = !is_standalone || of(&["address"]).any(|address| address.boolean("enableFallback"));
     let has_waypoint = !is_standalone

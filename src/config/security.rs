@@ -1,7 +1,7 @@
 //! Checks of the authentication and policy settings, and the groups of a vhost.
 
 use super::check::Checked;
-use super::problem::Report;
+use super::problem::{closest, Report};
 use super::{schema, value, Configured, Raw, Value};
 
 /// qdrouterd ignores this attribute in a group, and existing files have it.
@@ -91,6 +91,37 @@ pub(super) fn check(sections: &[Checked], report: &mut Report) {
     let is_enabled = of("policy").any(|policy| policy.boolean("enableVhostPolicy"));
     if let Some(section) = sections.iter().find(uses_vhosts).filter(|_| !is_enabled) {
         section.warning("", "vhosts are not enforced unless the policy section sets enableVhostPolicy", report);
+    }
+    for listener in of("listener").filter(|listener| !is_enabled && listener.boolean("multiTenant")) {
+        let text = "tenants are not isolated unless the policy section sets enableVhostPolicy";
+        listener.warning("multiTenant", text, report);
+    }
+    // The vhosts of a policyDir are not known until start-up.
+    if let Some(policy) = of("policy").find(|policy| is_enabled && policy.stated_text("policyDir").is_none()) {
+        check_vhost_names(policy, sections, report);
+    }
+}
+
+fn check_vhost_names(policy: &Checked, sections: &[Checked], report: &mut Report) {
+    let vhosts: Vec<_> = sections.iter().filter(|section| section.entity.name == "vhost").collect();
+    if vhosts.is_empty() {
+        return policy.warning("enableVhostPolicy", "no client can connect: add a vhost or a policyDir", report);
+    }
+    let names: Vec<String> =
+        vhosts.iter().flat_map(|vhost| vhost.text("hostname").into_iter().chain(vhost.list("aliases"))).collect();
+    if policy.boolean("enableVhostNamePatterns") && names.iter().any(|name| name.contains(['*', '#'])) {
+        return;
+    }
+    let effect = match policy.text("defaultVhost").filter(|name| names.contains(name)) {
+        Some(default) => format!("'{default}' applies"),
+        None => "connections are refused".to_owned(),
+    };
+    for section in sections {
+        if let Some(name) = section.stated_text("policyVhost").filter(|name| !names.iter().any(|known| known == name)) {
+            let suggestion = schema::did_you_mean(closest(name, names.iter().map(String::as_str)));
+            let text = format!("policyVhost: there is no vhost '{name}', so {effect}{suggestion}");
+            section.warning("policyVhost", text, report);
+        }
     }
 }
 

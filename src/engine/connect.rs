@@ -63,6 +63,10 @@ impl Engine {
                 let why = match header {
                     PROTOCOL_HEADER_SASL => "the peer asks for authentication (SASL)",
                     PROTOCOL_HEADER_AMQP => "the peer has no SASL layer",
+                    // AMQP's TLS header, or a TLS alert record.
+                    [b'A', b'M', b'Q', b'P', 2, ..] | [21, 3, ..] => {
+                        "the peer requires TLS; use amqps://, or an sslProfile on a connector"
+                    }
                     [b'A', b'M', b'Q', b'P', ..] => "the peer asks for another protocol",
                     _ => "the peer doesn't speak AMQP",
                 };

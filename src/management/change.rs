@@ -88,7 +88,9 @@ pub fn check_roles(entity_type: &EntityType, attributes: &BTreeMap<String, Datum
     let wrong = match (mode, role, entity_type.short) {
         (_, _, short) if !matches!(short, "listener" | "connector") => return Ok(()),
         ("standalone", "inter-router" | "edge", _) => {
-            "role='standalone' not allowed to connect to or accept connections from other routers.".to_owned()
+            "role='standalone' not allowed to connect to or accept connections from other routers. \
+             Set 'mode' in the router section and restart."
+                .to_owned()
         }
         ("edge", "inter-router", short) | ("edge", "edge", short @ "listener") => {
             format!("role='{role}' only allowed with router mode='interior' for {short}")

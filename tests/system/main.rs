@@ -34,6 +34,7 @@ mod shards;
 #[path = "../tools.rs"]
 mod tools;
 
+mod advice;
 mod check;
 mod command;
 mod tool_output;

@@ -351,7 +351,12 @@ impl Stat<'_> {
     fn nodes(&mut self, kind: &str) -> Result<String, Failure> {
         let rows = self.query(kind, &[])?;
         let (table, changed) = views::nodes(rows, self.arguments.verbose > 0);
-        let Some(mut table) = table else { return Ok("Router is Standalone - No Router List\n".to_owned()) };
+        let Some(mut table) = table else {
+            return Ok(match get(&self.router(&["mode"])?, "mode").as_str() {
+                Some("edge") => "Router is an Edge - No Router List (-e shows its uplinks)\n".to_owned(),
+                _ => "Router is Standalone - No Router List\n".to_owned(),
+            });
+        };
         if let Some(changed) = Utc.timestamp_opt(changed as i64, 0).single().filter(|_| changed > 1.0) {
             let changed = changed.format("%A %b %d %H:%M:%S %Y");
             table.title.push_str(&format!("\nLast Topology Change: {changed} GMT"));
