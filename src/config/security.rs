@@ -107,8 +107,10 @@ fn check_vhost_names(policy: &Checked, sections: &[Checked], report: &mut Report
     if vhosts.is_empty() {
         return policy.warning("enableVhostPolicy", "no client can connect: add a vhost or a policyDir", report);
     }
-    let names: Vec<String> =
-        vhosts.iter().flat_map(|vhost| vhost.text("hostname").into_iter().chain(vhost.list("aliases"))).collect();
+    let names: Vec<String> = vhosts
+        .iter()
+        .flat_map(|vhost| vhost.text("hostname").into_iter().chain(vhost.configured().list("aliases")))
+        .collect();
     if policy.boolean("enableVhostNamePatterns") && names.iter().any(|name| name.contains(['*', '#'])) {
         return;
     }
