@@ -125,6 +125,12 @@ fn seed_95039_many_steps_that_go_on_are_no_circle() {
     sim::run(95_039).unwrap_or_else(|failure| panic!("{failure}"));
 }
 
+/// A simulated receiver in settle mode `second` waited for a settlement that had already arrived.
+#[test]
+fn seed_1298_a_sender_settles_before_its_receiver_answers() {
+    sim::run(1298).unwrap_or_else(|failure| panic!("{failure}"));
+}
+
 #[test]
 fn one_seed() {
     let Some(seed) = number("RINGWAY_SEED") else { return };

@@ -229,10 +229,12 @@ impl Simulation {
         }
     }
 
-    /// The router settled what this receiver told.
+    /// The router settled a delivery. If its sender settled first, that may be before this receiver has told its outcome.
     pub(super) fn receiver_settled(&mut self, actor: usize, link: usize, delivery_id: u32) {
         let agent = self.actors[actor].receiver(link).0;
         agent.told.remove(&delivery_id);
+        agent.batch.retain(|(id, ..)| *id != delivery_id);
+        agent.queue.iter_mut().for_each(|(id, _, settled)| *settled |= *id == delivery_id);
     }
 
     pub(super) fn receiver_stall(&mut self, actor: usize, link: usize, stalled: bool) {
