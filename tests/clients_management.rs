@@ -10,7 +10,8 @@ use support::router::{Router, PLAIN};
 
 /// Runs a scenario of the program against a router of its own.
 fn run(scenario: &str) {
-    let router = Router::start(PLAIN);
+    // A blocking client sends no heartbeats on one connection while it works on another.
+    let router = Router::start_with("idleTimeoutSeconds: 0", PLAIN);
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients/proton-python/management.py");
     let mut command = Command::new("/usr/bin/python3");
     command.arg(program).args([scenario, "127.0.0.1", &router.port.to_string()]);

@@ -138,7 +138,13 @@ fn presettled_flood(count: usize) {
 
 #[test]
 fn presettled_messages_wait_for_a_slow_consumer() {
-    presettled_flood(if cfg!(debug_assertions) { 20_000 } else { 1_000_000 });
+    presettled_flood(20_000);
+}
+
+#[test]
+#[ignore = "run by tests/long"]
+fn a_million_presettled_messages_reach_a_slow_consumer() {
+    presettled_flood(1_000_000);
 }
 
 #[test]
