@@ -12,6 +12,8 @@
 //! - Nothing is allocated while the pool has a free chunk, but for what is longer than one and copied.
 //! - Whatever size a chunk of a counted pool has, it counts in the account until its last reference goes.
 
+pub(crate) mod prefix;
+
 use crate::memory::Memory;
 use smallvec::SmallVec;
 use std::alloc::{alloc, dealloc, handle_alloc_error, Layout};

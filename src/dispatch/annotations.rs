@@ -11,7 +11,7 @@ use super::{find, Dispatch};
 use crate::engine::{self, Engine};
 use crate::ids::{ConnectionId, LinkHandle, LinkId};
 use crate::link::Mode;
-use crate::payload::{Packer, Payload};
+use crate::payload::{prefix, Packer, Payload};
 use crate::routing::{rejected, Arrival};
 use crate::time::Time;
 use crate::wire::annotations::{Place, RouterAnnotations};
@@ -148,24 +148,31 @@ impl Dispatch {
 
     /// What a consumer gets of a message, by its first payload. Gives how many bytes fewer it is.
     #[inline]
-    pub(super) fn annotate(&mut self, id: ConnectionId, complete: bool, payload: &mut Payload) -> usize {
+    pub(super) fn annotate(&mut self, id: ConnectionId, format: u32, complete: bool, payload: &mut Payload) -> usize {
         if !self.annotations.are_used {
             return 0;
         }
         // For a proxy its connection's home does it.
         let Some(peer) = find(&mut self.peers, id) else { return 0 };
-        self.annotations.annotate(&peer.engine, complete, payload, &mut self.packer)
+        self.annotations.annotate(&peer.engine, format, complete, payload, &mut self.packer)
     }
 }
 
 impl Annotations {
     /// Adds this router to a message's annotations, or takes all routers' off, as its connection wants it.
     #[inline(never)]
-    pub fn annotate(&mut self, to: &Engine, complete: bool, payload: &mut Payload, packer: &mut Packer) -> usize {
+    pub fn annotate(
+        &mut self,
+        to: &Engine,
+        format: u32,
+        complete: bool,
+        payload: &mut Payload,
+        packer: &mut Packer,
+    ) -> usize {
         let strip = to.settings().strip_outgoing;
-        if strip && crate::wire::annotations::are_absent(payload) {
+        if strip && format != prefix::FORMAT && crate::wire::annotations::are_absent(payload) {
             return 0;
         }
-        self.rewriter.rewrite(payload, complete, Recipient::client(strip), packer)
+        self.rewriter.rewrite(format, payload, complete, Recipient::client(strip), packer)
     }
 }

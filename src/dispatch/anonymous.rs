@@ -5,7 +5,7 @@ use super::envelope::Finding;
 use super::{find, Dispatch, Peer};
 use crate::ids::{ConnectionId, DeliveryId, LinkHandle, LinkId, SessionNumber, WireDelivery};
 use crate::limits;
-use crate::payload::Payload;
+use crate::payload::{prefix, Payload};
 use crate::policy::AddressBuffer;
 use crate::routing::{rejected, Arrival};
 use crate::time::Time;
@@ -30,11 +30,20 @@ const LOOKED_BYTES_FREE: usize = 64 * 1024;
 pub struct Held {
     pub wire: WireDelivery,
     pub message_format: u32,
+    /// The sender's delivery state, as encoded.
+    pub state: Option<Box<[u8]>>,
     pub settled: bool,
     pub payload: Payload,
     /// Bytes of it that don't count in its session's window for now.
     pub lent: usize,
     pub looks: Looks,
+}
+
+impl Held {
+    #[inline]
+    pub(super) fn needs_prefix(&self) -> bool {
+        self.state.is_some() || self.message_format == prefix::FORMAT
+    }
 }
 
 /// What a held message was looked into for nothing.
@@ -147,8 +156,7 @@ impl Dispatch {
                 return 1;
             }
         };
-        let Held { wire, message_format, settled, payload, .. } = held;
-        let arrival = Arrival { wire, message_format, settled, complete: !more, payload, to };
+        let (wire, arrival) = (held.wire, self.arrival_of(id, held, more, to));
         if is_decodable && !has_looped {
             let owner = to.and_then(|to| self.owner_of_address(to)).filter(|owner| *owner != self.shard);
             if let Some(owner) = owner {

@@ -673,10 +673,12 @@ impl Dispatch {
                     let cost = cost_bytes(payload.len());
                     self.deliveries_out += 1;
                     let fewer = match self.annotations.are_used {
-                        true => self.annotations.annotate(engine, complete, &mut payload, &mut self.packer),
+                        true => {
+                            self.annotations.annotate(engine, message_format, complete, &mut payload, &mut self.packer)
+                        }
                         false => 0,
                     };
-                    let sent = engine.send(link, delivery, message_format, settled, complete, payload);
+                    let sent = engine.forward(link, delivery, message_format, settled, complete, payload);
                     if fewer > 0 && !complete && sent == Sent::Partly {
                         let sent = Note::PayloadSent { delivery, bytes: fewer, complete: false };
                         self.outbox.push(delivery.shard(), sent);

@@ -35,11 +35,11 @@ impl Dispatch {
     pub(super) fn apply(&mut self, output: Output) {
         match output {
             Output::Send { port, delivery, message_format, settled, complete, mut payload } => {
-                let fewer = self.annotate(port.connection, complete, &mut payload);
+                let fewer = self.annotate(port.connection, message_format, complete, &mut payload);
                 let Some(engine) = self.engine(port.connection) else {
                     return self.tell(Output::Send { port, delivery, message_format, settled, complete, payload });
                 };
-                let sent = engine.send(port.link, delivery, message_format, settled, complete, payload);
+                let sent = engine.forward(port.link, delivery, message_format, settled, complete, payload);
                 self.deliveries_out += 1;
                 self.after_send(port, sent);
                 if fewer > 0 && !complete && sent == Sent::Partly {

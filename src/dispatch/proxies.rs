@@ -274,7 +274,9 @@ impl Dispatch {
         if output.connection() == ConnectionId::ROUTER {
             return match output {
                 Output::Credit { port, add, drain } => self.own_credit(port, add, drain),
-                Output::Send { port, delivery, payload, .. } => self.request_sent(port, delivery, &payload),
+                Output::Send { port, delivery, message_format, payload, .. } => {
+                    self.request_sent(port, delivery, message_format, payload)
+                }
                 _ => {}
             };
         }

@@ -5,6 +5,7 @@ use super::service::{self, Answer, Request, Verdict};
 use super::{find, Dispatch, Peer};
 use crate::ids::{ConnectionId, DeliveryId, LinkId, Port};
 use crate::outcome::{Fault, State};
+use crate::payload::prefix::{self, Prefix};
 use crate::payload::Payload;
 use crate::routing::{rejected, AddressMatch, AddressRule, Arrival, Marks, Output};
 use crate::time::Time;
@@ -25,10 +26,13 @@ impl Dispatch {
 
     /// The router itself is sent whole deliveries only.
     #[cold]
-    pub(super) fn request_sent(&mut self, port: Port, delivery: DeliveryId, payload: &Payload) {
+    pub(super) fn request_sent(&mut self, port: Port, delivery: DeliveryId, message_format: u32, mut payload: Payload) {
+        if message_format == prefix::FORMAT {
+            Prefix::take(&mut payload);
+        }
         let Some(link) = self.router.delivery_origin(delivery) else { return };
         let connection = self.router.port(link).map_or(0, |port| self.number(port.connection));
-        self.service.sent(port.link, delivery, self.shard, (link, connection), payload);
+        self.service.sent(port.link, delivery, self.shard, (link, connection), &payload);
     }
 
     pub(super) fn number(&mut self, id: ConnectionId) -> u64 {

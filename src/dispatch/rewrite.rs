@@ -2,6 +2,7 @@
 
 use crate::link::Mode;
 use crate::network::RouteTable;
+use crate::payload::prefix::{self, Prefix};
 use crate::payload::{Packer, Payload};
 use crate::routing::Label;
 use crate::wire::annotations::{Extensions, RouterAnnotations};
@@ -125,7 +126,25 @@ impl Rewriter {
     }
 
     /// Rewrites the start of a message. Returns how many bytes shorter it became.
+    #[inline]
     pub fn rewrite(
+        &mut self,
+        message_format: u32,
+        payload: &mut Payload,
+        complete: bool,
+        recipient: Recipient<'_>,
+        packer: &mut Packer,
+    ) -> usize {
+        if message_format != prefix::FORMAT {
+            return self.rewrite_sections(payload, complete, recipient, packer);
+        }
+        let prefix = Prefix::take(payload);
+        let fewer = self.rewrite_sections(payload, complete, recipient, packer);
+        prefix.prepend(payload, packer);
+        fewer
+    }
+
+    fn rewrite_sections(
         &mut self,
         payload: &mut Payload,
         complete: bool,

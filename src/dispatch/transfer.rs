@@ -5,6 +5,7 @@ use super::shares::RARE_EVENT_COST;
 use super::{find, Dispatch};
 use crate::engine::Transfer;
 use crate::ids::{ConnectionId, DeliveryId, LinkHandle, LinkId, WireDelivery};
+use crate::payload::prefix::{self, Prefix};
 use crate::routing::Arrival;
 use crate::time::Time;
 use crate::wire;
@@ -13,7 +14,9 @@ impl Dispatch {
     /// `tried`: the straight way was looked for, and there is none.
     pub(super) fn transfer(&mut self, id: ConnectionId, transfer: Transfer, tried: bool, now: Time) -> u64 {
         self.deliveries_in += 1;
+        let (mut state, mut is_restricted) = (None, false);
         if let Some(peer) = find(&mut self.peers, id) {
+            (state, is_restricted) = (peer.engine.take_transfer_state(transfer.link), peer.facts.access.is_some());
             peer.facts.last_delivery = Some(now);
             if peer.edge.as_ref().is_some_and(|edge| edge.is_channel_link(transfer.link)) {
                 self.receive_report(id, transfer.wire, &transfer.payload, transfer.more, now);
@@ -26,9 +29,8 @@ impl Dispatch {
         }
         let Some(link) = transfer.token else { return 1 };
         let Transfer { link: handle, wire, message_format, settled, more, payload, .. } = transfer;
-        let is_restricted = find(&mut self.peers, id).is_some_and(|peer| peer.facts.access.is_some());
         let is_plain = !is_restricted && wire::annotations::are_absent(&payload);
-        let transfer = Held { wire, message_format, settled, payload, lent: 0, looks: Looks::default() };
+        let transfer = Held { wire, message_format, state, settled, payload, lent: 0, looks: Looks::default() };
         match (is_plain, tried) {
             (false, _) => self.look_into(id, (handle, link), transfer, more, now),
             (true, false) => self.route(id, (handle, link), transfer, more, now),
@@ -44,7 +46,7 @@ impl Dispatch {
         more: bool,
         now: Time,
     ) -> u64 {
-        let usual = !(more || self.annotations.are_used);
+        let usual = !(more || self.annotations.are_used || transfer.needs_prefix());
         let unusual = if usual { self.pass_alone(id, link.1, transfer, now) } else { Some(transfer) };
         unusual.map_or(1, |transfer| self.unusual_transfer(id, link, transfer, more, now))
     }
@@ -61,13 +63,38 @@ impl Dispatch {
         if self.router.is_anonymous(link.1) {
             return self.look_for_to(id, link, transfer, more, now);
         }
-        let Held { wire, message_format, settled, payload, .. } = transfer;
-        let arrival = Arrival { wire, message_format, settled, complete: !more, payload, to: None };
+        let arrival = self.arrival_of(id, transfer, more, None);
         match link.1.shard() {
             Some(owner) => return self.deliver_elsewhere(id, link.0, owner, arrival),
             None => self.arrive(id, link.1, arrival, now),
         }
         1
+    }
+
+    /// Prepares a message for routing. Its sections must not be read after this.
+    #[inline]
+    pub(super) fn arrival_of<'a>(
+        &mut self,
+        id: ConnectionId,
+        mut held: Held,
+        more: bool,
+        to: Option<&'a str>,
+    ) -> Arrival<'a> {
+        if held.needs_prefix() {
+            self.add_prefix(id, &mut held);
+        }
+        let Held { wire, message_format, settled, payload, .. } = held;
+        Arrival { wire, message_format, settled, complete: !more, payload, to }
+    }
+
+    #[cold]
+    fn add_prefix(&mut self, id: ConnectionId, held: &mut Held) {
+        let message_format = std::mem::replace(&mut held.message_format, prefix::FORMAT);
+        let prefix = Prefix { message_format, state: held.state.take() };
+        prefix.prepend(&mut held.payload, &mut self.packer);
+        if let Some(peer) = find(&mut self.peers, id) {
+            peer.engine.payload_returned(held.wire.session, prefix.encoded_len());
+        }
     }
 
     #[inline]

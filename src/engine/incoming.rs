@@ -167,8 +167,17 @@ fn on_transfer_first(
     held.bytes += bytes;
     let wire = WireDelivery { session: SessionNumber(channel), delivery_id };
     let (message_format, more) = (transfer.message_format.unwrap_or(0), transfer.more);
+    if let Some(encoded) = transfer.state {
+        keep_state(state, encoded);
+    }
     let token = state.token;
     Ok(Some(Event::Transfer(Transfer { link, token, wire, message_format, settled, more, payload })))
+}
+
+/// Keeps a transfer's state for the driver, unless it might not fit a consumer's frame.
+#[cold]
+fn keep_state(link: &mut Link, state: &[u8]) {
+    link.transfer_state = (link.relay.is_none() && state.len() <= super::relay::STATE_BYTES_MAX).then(|| state.into());
 }
 
 /// Whether a delivery is to be part of a transaction: as if it wasn't, it must not pass.
@@ -231,6 +240,12 @@ fn on_transfer_more(
 
 /// Commands.
 impl Engine {
+    /// The sender's state of the delivery that `Event::Transfer` just announced.
+    #[inline]
+    pub(crate) fn take_transfer_state(&mut self, link: LinkHandle) -> Option<Box<[u8]>> {
+        self.links.get_mut(link)?.transfer_state.take()
+    }
+
     /// Says, after `Event::Transfer` or `Event::TransferMore`, that routing keeps the delivery, by this id.
     #[inline]
     pub fn set_incoming_token(&mut self, wire: WireDelivery, token: DeliveryId) {

@@ -78,6 +78,8 @@ pub(super) struct Link<S = Box<Sending>> {
     /// What the peer's attach said, for the answer; gone with it. After `open_link`: the peer's reply.
     pub asked: Option<Box<AttachFields>>,
     pub relay: Option<Box<super::relay::Relay>>,
+    /// The state in the first transfer of the last incoming delivery, until the driver takes it.
+    pub transfer_state: Option<Box<[u8]>>,
 }
 
 /// A delivery that arrives in several frames.
@@ -136,6 +138,7 @@ impl Link {
             sending: None,
             asked: None,
             relay: None,
+            transfer_state: None,
         }
     }
 

@@ -86,6 +86,7 @@ impl<S> Link<S> {
             sending: None,
             asked,
             relay,
+            transfer_state: self.transfer_state,
         }
     }
 }

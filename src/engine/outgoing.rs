@@ -11,6 +11,7 @@ use super::*;
 use crate::ids::{DeliveryId, LinkHandle, SessionNumber};
 use crate::limits::COPY_BYTES_MAX;
 use crate::outcome::State;
+use crate::payload::prefix::{self, Prefix};
 use crate::payload::{Payload, Range};
 use crate::run::Arrived;
 use crate::sabotage::Sabotage;
@@ -24,6 +25,8 @@ const HEAD_BYTES_MAX: usize = 64;
 pub(super) struct Sending {
     delivery: DeliveryId,
     message_format: u32,
+    /// The original sender's state, for the first frame.
+    state: Option<Box<[u8]>>,
     settled: bool,
     /// All its payload is here.
     complete: bool,
@@ -74,6 +77,30 @@ enum Pause {
 }
 
 impl Sending {
+    #[inline]
+    fn new(delivery: DeliveryId, message_format: u32, settled: bool, complete: bool, payload: Payload) -> Sending {
+        let left = payload.len();
+        Sending {
+            delivery,
+            message_format,
+            state: None,
+            settled,
+            complete,
+            aborted: false,
+            refused: false,
+            refusal_due: false,
+            finished: false,
+            size: left as u64,
+            delivery_id: None,
+            payload,
+            left,
+            unreported: 0,
+            report_due: false,
+            is_stream: false,
+            settlement: None,
+        }
+    }
+
     pub(super) fn is_unfinished(&self, delivery: DeliveryId) -> bool {
         self.delivery == delivery && !self.finished
     }
@@ -363,25 +390,53 @@ impl Engine {
         complete: bool,
         payload: Payload,
     ) -> Sent {
-        let left = payload.len();
-        let mut sending = Sending {
-            delivery,
-            message_format,
-            settled,
-            complete,
-            aborted: false,
-            refused: false,
-            refusal_due: false,
-            finished: false,
-            size: left as u64,
-            delivery_id: None,
-            payload,
-            left,
-            unreported: 0,
-            report_due: false,
-            is_stream: false,
-            settlement: None,
+        self.start_sending(link, channel, Sending::new(delivery, message_format, settled, complete, payload))
+    }
+
+    /// Like [`Engine::send`], for a message from routing, which may have a [`Prefix`].
+    #[inline]
+    pub(crate) fn forward(
+        &mut self,
+        link: LinkHandle,
+        delivery: DeliveryId,
+        message_format: u32,
+        settled: bool,
+        complete: bool,
+        payload: Payload,
+    ) -> Sent {
+        match message_format {
+            prefix::FORMAT => self.send_prefixed(link, delivery, settled, complete, payload),
+            _ => self.send(link, delivery, message_format, settled, complete, payload),
+        }
+    }
+
+    #[cold]
+    fn send_prefixed(
+        &mut self,
+        link: LinkHandle,
+        delivery: DeliveryId,
+        settled: bool,
+        complete: bool,
+        mut payload: Payload,
+    ) -> Sent {
+        let is_free = |link: &&Link| {
+            link.state == LinkState::Attached && link.direction == Direction::Outgoing && link.sending.is_none()
         };
+        let Some(channel) = self.links.get(link).filter(is_free).map(|link| link.channel) else {
+            return Sent::Whole { room: true };
+        };
+        self.sends += 1;
+        let prefix = Prefix::take(&mut payload);
+        let mut sending = Sending::new(delivery, prefix.message_format, settled, complete, payload);
+        // Routing counts the prefix among a stream's bytes.
+        sending.unreported = if complete { 0 } else { prefix.encoded_len() };
+        sending.state = prefix.state;
+        self.start_sending(link, channel, sending)
+    }
+
+    #[inline(always)]
+    fn start_sending(&mut self, link: LinkHandle, channel: u16, mut sending: Sending) -> Sent {
+        let complete = sending.complete;
         if self.is_too_large(link, &sending) || complete && self.is_empty_relay(link, &sending) {
             sending.refuse();
             self.keep_sending(link, channel, Box::new(sending), Pause::Finished);
@@ -692,7 +747,7 @@ fn write_frame(wire: &mut Wire<'_>, link: LinkHandle, channel: u16, sending: &mu
         delivery_id: Some(delivery_id),
         delivery_tag: first.then(|| head.map_or(&tag[..], DeliveryHead::tag)),
         // Section 4.4.1: every frame of a transactional delivery names the transaction.
-        state: head.and_then(|head| head.state.as_deref()),
+        state: head.map_or(sending.state.as_deref().filter(|_| first), |head| head.state.as_deref()),
         message_format: first.then_some(sending.message_format),
         settled: sending.settled.then_some(true),
         more: !sending.complete && !sending.aborted,

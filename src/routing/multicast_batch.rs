@@ -37,6 +37,9 @@ impl Router {
         }
         let first = &self.deliveries[consumer.queue.head];
         let (message_format, is_presettled) = (first.message_format, first.is(PRESETTLED));
+        if message_format == crate::payload::prefix::FORMAT {
+            return None;
+        }
         let settled = link.sender_settle_mode.settles(first.is(SETTLED));
         let flags = COMPLETE | DEPTH | first.flags & (SETTLED | PRESETTLED);
         let label = consumer.is_hop.then(|| super::Label {

@@ -189,6 +189,9 @@ impl Router {
         }
         let first = &self.deliveries[address.waiting.head];
         let (in_link, in_wire, message_format) = (first.in_link, first.in_wire, first.message_format);
+        if message_format == crate::payload::prefix::FORMAT {
+            return None;
+        }
         let settled = first.is(PRESETTLED);
         let flags = WAITS | if settled { SETTLED | PRESETTLED | first.flags & OPEN } else { OPEN };
         let path =

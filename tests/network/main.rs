@@ -8,6 +8,7 @@ mod balancing;
 mod connectors;
 #[cfg(feature = "sim")]
 mod convergence;
+mod delivery_state;
 mod deployments;
 mod edge;
 #[cfg(feature = "sim")]

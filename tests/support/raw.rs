@@ -87,7 +87,11 @@ pub struct Raw {
 impl Raw {
     /// Connects and says nothing yet.
     pub fn connect(router: &Router) -> Raw {
-        let stream = TcpStream::connect(("127.0.0.1", router.port)).expect("the router accepts");
+        Raw::connect_port(router.port)
+    }
+
+    pub fn connect_port(port: u16) -> Raw {
+        let stream = TcpStream::connect(("127.0.0.1", port)).expect("the router accepts");
         stream.set_nodelay(true).expect("TCP_NODELAY");
         Raw {
             stream,

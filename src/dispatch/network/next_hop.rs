@@ -49,8 +49,13 @@ impl Dispatch {
                 let is_stream = !complete || payload.len() > SHARED_BYTES_MAX;
                 let label = self.router.label(delivery, settled).unwrap_or_default();
                 let rewriter = &mut self.annotations.rewriter;
-                let fewer =
-                    rewriter.rewrite(&mut payload, complete, Recipient::Router { label, is_stream }, &mut self.packer);
+                let fewer = rewriter.rewrite(
+                    message_format,
+                    &mut payload,
+                    complete,
+                    Recipient::Router { label, is_stream },
+                    &mut self.packer,
+                );
                 let priority = rewriter.priority();
                 let outbound = Outbound { delivery: self.id_at(neighbor, delivery), message_format, settled, priority };
                 if !is_stream {

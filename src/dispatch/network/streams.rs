@@ -73,7 +73,7 @@ impl Dispatch {
         }
         let link = streams.idle.remove(position);
         if let Some(Stream::Queued { complete, payload }) = streams.streams.insert(delivery, Stream::Sending(link)) {
-            if engine.send(link.handle, delivery, message_format, settled, complete, payload) != Sent::Partly {
+            if engine.forward(link.handle, delivery, message_format, settled, complete, payload) != Sent::Partly {
                 self.stream_sent(id, delivery, 0, true);
             }
         }

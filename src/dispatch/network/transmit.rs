@@ -160,6 +160,9 @@ impl Dispatch {
         let Queue { entries, batch, .. } = &mut neighbor.queues[usize::from(priority)];
         let kind_of = |entry: &Entry| (entry.owner, entry.outbound.message_format, entry.outbound.settled);
         let kind @ (owner, message_format, settled) = kind_of(entries.front()?);
+        if message_format == crate::payload::prefix::FORMAT {
+            return None;
+        }
         let item = |entry: &Entry| match entry.ranges() {
             [range] if kind_of(entry) == kind && entry.settlement.is_none() => {
                 Some(Arrived { delivery_id: 0, start: 0, bytes: range.len() as u32, delivery: entry.outbound.delivery })
@@ -197,7 +200,7 @@ impl Dispatch {
         } else {
             let payload = entry.payload.take_if(|_| engine.poll_ready(link.handle))?;
             let cost = cost_bytes(payload.len());
-            engine.send(link.handle, outbound.delivery, outbound.message_format, outbound.settled, true, payload);
+            engine.forward(link.handle, outbound.delivery, outbound.message_format, outbound.settled, true, payload);
             self.router.count_on_link(link.token, |counters| counters.arrived(outbound.settled));
             self.report_dequeued(id, owner, priority, cost);
         }

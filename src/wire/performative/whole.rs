@@ -52,6 +52,9 @@ impl Whole {
         let (mut message_format, mut settled, mut flag) = (None, None, false);
         if fields.has(3) {
             fields.optional_zero(&mut message_format)?;
+            if message_format == Some(crate::payload::prefix::FORMAT) {
+                return None;
+            }
         }
         if fields.has(4) {
             fields.optional_boolean(&mut settled)?;
