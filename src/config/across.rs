@@ -141,16 +141,21 @@ fn open_properties(section: &Checked, report: &mut Report) {
     if map.is_empty() {
         return;
     }
+    // `phrase` is what scripts written for qdrouterd search for.
+    let mut error = |text: &str, phrase: &str| {
+        section.error("openProperties", format!("openProperties: {text} (ValidationError: {phrase})"), report);
+    };
     if let Some(role @ ("inter-router" | "edge")) = section.stated_choice("role") {
-        section.error("openProperties", format!("openProperties: not allowed with role {role}"), report);
+        error(&format!("not allowed with role {role}"), &format!("openProperties not allowed for role {role}"));
     }
     let is_own =
         |key: &str| OWN_PROPERTIES.contains(&key) || OWN_PROPERTY_PREFIXES.iter().any(|prefix| key.starts_with(prefix));
     for key in map.keys() {
         if is_own(key) {
-            section.error("openProperties", format!("openProperties: '{key}' is the router's own"), report);
+            let phrase = format!("Reserved key '{key}' not allowed in openProperties");
+            error(&format!("'{key}' is the router's own"), &phrase);
         } else if !key.is_ascii() {
-            section.error("openProperties", format!("openProperties: '{key}' is not ASCII"), report);
+            error(&format!("'{key}' is not ASCII"), "Property keys must be ASCII encoded");
         }
     }
 }

@@ -10,9 +10,24 @@ pub type Map = serde_json::Map<String, Value>;
 /// Maps in maps, at most.
 const DEPTH_MAX: usize = 8;
 
+/// Scripts written for qdrouterd search for its first three words.
+const UNQUOTED_KEY_HINT: &str = " (Expecting property name in double quotes)";
+
 /// Reads a map. `text` begins with its opening brace.
 pub(super) fn parse(text: &str) -> Result<Map, String> {
     read(text, &mut Vec::new())
+}
+
+/// As [`parse`], but refuses JSON with unquoted keys, in which `a: 1,` would be read as the string `1,`.
+pub(super) fn parse_properties(text: &str) -> Result<Map, String> {
+    let map = parse(text)?;
+    let is_json_member = |value: &Value| {
+        value.as_str().and_then(|text| text.strip_suffix(',')).is_some_and(|text| text.parse::<Value>().is_ok())
+    };
+    match map.iter().find(|(_, value)| is_json_member(value)) {
+        Some((key, _)) if !text.contains('"') => Err(format!("not JSON: key {key}{UNQUOTED_KEY_HINT}")),
+        _ => Ok(map),
+    }
 }
 
 /// Returns the keys that a map, or one nested in it, sets more than once. [`parse`] keeps their last values.
@@ -43,7 +58,9 @@ fn read(text: &str, repeated: &mut Vec<String>) -> Result<Map, String> {
         text.lines().map(|line| line.split('#').next().unwrap_or_default().trim()).skip_while(|l| *l == "{");
     // Keys in quotes are JSON's: what is wrong is what a reader of JSON says.
     if text.contains('"') {
-        return Err(format!("not JSON: {json}"));
+        let is_bad_key = json.to_string().starts_with("key must be a string");
+        let hint = if is_bad_key { UNQUOTED_KEY_HINT } else { "" };
+        return Err(format!("not JSON: {json}{hint}"));
     }
     plain(&mut lines, DEPTH_MAX, repeated)
 }

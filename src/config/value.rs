@@ -5,6 +5,9 @@ use super::problem::closest;
 use super::schema::{did_you_mean, Attribute, Kind};
 use super::section::Raw;
 
+/// The phrase that scripts written for qdrouterd search for.
+const NOT_A_MAP: &str = "Properties must be a map";
+
 /// A value of an attribute.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value {
@@ -29,8 +32,12 @@ pub(super) fn parse(attribute: &Attribute, raw: &Raw) -> Result<Option<Value>, S
         (Raw::Text(text), _) => parse_text(attribute, text)?,
         (Raw::List(items), Kind::Words) => Value::List(items.iter().flat_map(|item| words(item)).collect()),
         (Raw::List(items), Kind::Items | Kind::List) => Value::List(items.clone()),
+        (Raw::List(_), Kind::Properties) => return Err(format!("'{}' is not a list ({NOT_A_MAP})", attribute.name)),
         (Raw::List(_), _) => return Err(format!("'{}' is not a list", attribute.name)),
-        (Raw::Map(text), Kind::Map | Kind::Properties) => {
+        (Raw::Map(text), Kind::Properties) => {
+            Value::Map(map::parse_properties(text).map_err(|error| format!("{}: {error}", attribute.name))?)
+        }
+        (Raw::Map(text), Kind::Map) => {
             Value::Map(map::parse(text).map_err(|error| format!("{}: {error}", attribute.name))?)
         }
         (Raw::Map(_), _) => return Err(format!("'{}' is not a map", attribute.name)),
@@ -60,7 +67,8 @@ pub(super) fn parse_text(attribute: &Attribute, text: &str) -> Result<Value, Str
         },
         Kind::Words => Ok(Value::List(words(text))),
         Kind::Items | Kind::List => Ok(Value::List(items(text))),
-        Kind::Map | Kind::Properties => bad("a map: '{' … '}'".to_string()),
+        Kind::Map => bad("a map: '{' … '}'".to_string()),
+        Kind::Properties => bad("a map: '{' … '}'".to_string()).map_err(|error| format!("{error} ({NOT_A_MAP})")),
         Kind::Port => {
             let number = match text {
                 "amqp" => Some(5672),

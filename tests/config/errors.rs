@@ -288,3 +288,19 @@ fn an_error_shows_one_problem_a_line() {
     assert_eq!(error.line(), 1);
     assert_eq!(error.to_string().lines().count(), 2);
 }
+
+#[test]
+fn open_properties_errors_contain_qdrouterd_phrases() {
+    for (value, phrase) in [
+        ("{\n 5: \"a\",\n}", "Expecting property name"),
+        ("{\n a: 1,\n b: 2\n}", "Expecting property name"),
+        ("[1, 2]", "Properties must be a map"),
+        ("text", "Properties must be a map"),
+        ("{\"é\": 1}", "Property keys must be ASCII encoded"),
+        ("{\"version\": 1}", "ValidationError: Reserved key 'version' not allowed in openProperties"),
+        ("{\"a\": 1}\nrole: edge", "ValidationError: openProperties not allowed for role edge"),
+    ] {
+        let found = errors_in("listener", &format!("openProperties: {value}"));
+        assert!(found.iter().any(|error| error.contains(phrase)), "{value}: {found:?}");
+    }
+}
