@@ -2,7 +2,9 @@
 
 use crate::harness::Program::{self, Ringway};
 use crate::harness::{check_all_traffic, connector, eventually, listener, message, section, Clients, Link, Load, Node};
-use crate::support::router::{free_port, QUIET};
+use crate::support::amqp::{detach, detach_frame, receiver_attach, ATTACH, DETACH};
+use crate::support::raw::Raw;
+use crate::support::router::{free_port, Router, PLAIN, QUIET};
 use ringway::engine::{Source, Target};
 use ringway::outcome::StateKind::{Accepted, Released};
 use ringway::wire::Symbols;
@@ -205,6 +207,20 @@ fn a_client_cannot_pose_as_an_edge() {
     let (downlink, tracking) = play_edge(&mut clients, interior.port, "E");
     clients.until("both links are refused", |clients| clients[downlink].is_ended && clients[tracking].is_ended);
     assert!(interior.find("router.address", "name", "HE").is_null());
+}
+
+#[test]
+fn a_heartbeat_receiver_is_refused_without_an_error() {
+    let router = Router::start(PLAIN);
+    let mut raw = Raw::session(&router, "client");
+    // The second round shows that the name and the handle are free again.
+    for _ in 0..2 {
+        raw.send(&receiver_attach("heartbeats", 0, "_$qd.edge_heartbeat"));
+        assert_eq!(raw.receive().code, ATTACH);
+        let frame = raw.receive();
+        assert_eq!((frame.code, frame.condition(detach::ERROR)), (DETACH, None));
+        raw.send(&detach_frame(0));
+    }
 }
 
 #[test]

@@ -54,8 +54,14 @@ impl Dispatch {
         };
         let (connection, condition) = (self.number(id), "qd:forbidden");
         if let (None, Some(engine)) = (accepted.flatten(), self.engine(id)) {
-            engine.refuse_link(link, &Fault::link(condition, "this connection does not accept the edge router link"));
-            self.link_forgotten(id, link);
+            if address == HEARTBEAT_ADDRESS && direction == Direction::Outgoing {
+                // qdrouterd sends no error here, and Proton clients close the whole connection on one.
+                engine.close_link(link);
+            } else {
+                let text = "this connection does not accept the edge router link";
+                engine.refuse_link(link, &Fault::link(condition, text));
+                self.link_forgotten(id, link);
+            }
             self.report(Report::LinkRefused {
                 connection,
                 name: attach.name.clone(),
