@@ -89,7 +89,14 @@ impl Node {
 
     /// Whether `instance` was replaced so recently that messages from it may still be in transit.
     pub(super) fn is_retired(&self, instance: u64, now: Time) -> bool {
-        self.retired.is_some_and(|(retired, at)| retired == instance && now.since(at) < LINGER)
+        // Instances are start times. A later one was replaced by mistake, on a delayed message of its predecessor.
+        Some(instance) < self.instance
+            && self.retired.is_some_and(|(retired, at)| retired == instance && now.since(at) < LINGER)
+    }
+
+    /// Whether a replaced instance is still sending after all its messages must have arrived.
+    pub(super) fn is_duplicate(&self, instance: u64, now: Time) -> bool {
+        self.retired.is_some_and(|(retired, at)| retired == instance && now.since(at) >= LINGER)
     }
 }
 

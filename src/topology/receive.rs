@@ -81,12 +81,11 @@ impl Topology {
             return true;
         };
         // A router that restarts never returns to an earlier instance.
-        let (level, text) = match node.retired.replace((previous, now)) {
-            Some((retired, _)) if retired == instance => {
-                (Level::Error, "Duplicate router id: two routers in the network are named")
-            }
-            _ => (Level::Info, "Detected Restart of Router Node"),
+        let (level, text) = match node.is_duplicate(instance, now) {
+            true => (Level::Error, "Duplicate router id: two routers in the network are named"),
+            false => (Level::Info, "Detected Restart of Router Node"),
         };
+        node.retired = Some((previous, now));
         self.output.log(Module::Router, level, format!("{text} {}", sender.id));
         let (index, deltas) = (node.index, node.flush());
         self.publish(index, &deltas);
