@@ -96,6 +96,9 @@ impl Node {
     /// Kills the process, if there is one, and starts `program` with the same configuration.
     pub fn restart(&mut self, program: Program) {
         self.kill();
+        // The kernel closes a killed router's io_uring, and with it the listening sockets, after the process is gone.
+        let is_closed = |port: u16| TcpStream::connect(("127.0.0.1", port)).is_err();
+        eventually("the old sockets are closed", || is_closed(self.port) && is_closed(self.edge_port));
         let log = std::fs::File::create(self.directory.join("log")).unwrap();
         let mut command = program.command();
         command.args(["-c", "router.conf"]).current_dir(&self.directory);
