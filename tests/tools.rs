@@ -428,6 +428,16 @@ fn stat_shows_the_numbers_of_management() {
 }
 
 #[test]
+fn a_management_request_counts_once_in_and_its_reply_once_out() {
+    let router = Router::start("");
+    for earlier in 0..8 {
+        let counts = &manage(&router, &["QUERY", "--type=router"])[0];
+        assert_eq!(counts["deliveriesIngress"], json!(earlier + 1));
+        assert_eq!(counts["deliveriesEgress"], json!(earlier));
+    }
+}
+
+#[test]
 fn an_http_listener_is_made_and_deleted() {
     let router = Router::start("");
     let port = free_port();

@@ -355,7 +355,11 @@ impl Dispatch {
             Happened::Delivery { wire, message_format, settled, complete, .. } => {
                 let to = payload.to;
                 let arrival = Arrival { wire, message_format, settled, complete, payload: payload.payload, to };
-                self.router.delivery(link, arrival, now);
+                if port.connection == ConnectionId::ROUTER {
+                    self.route_reply(link, arrival, now);
+                } else {
+                    self.router.delivery(link, arrival, now);
+                }
                 if is_looked_through {
                     self.note_arrived(home, port, link, wire);
                 }

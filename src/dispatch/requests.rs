@@ -30,6 +30,7 @@ impl Dispatch {
         if message_format == prefix::FORMAT {
             Prefix::take(&mut payload);
         }
+        self.service.requests_routed += 1;
         let Some(link) = self.router.delivery_origin(delivery) else { return };
         let connection = self.router.port(link).map_or(0, |port| self.number(port.connection));
         self.service.sent(port.link, delivery, self.shard, (link, connection), &payload);
@@ -100,12 +101,20 @@ impl Dispatch {
                     Some(owner) => {
                         self.forward(ConnectionId::ROUTER, from, owner, arrival, now);
                     }
-                    None => drop(self.router.delivery(from.1, arrival, now)),
+                    None => self.route_reply(from.1, arrival, now),
                 }
                 self.apply_outputs();
             }
         }
         self.request_over(connection, address, now);
+    }
+
+    /// Routes one of the router's replies on the shard that owns its address.
+    #[cold]
+    pub(super) fn route_reply(&mut self, link: LinkId, arrival: Arrival<'_>, now: Time) {
+        let before = self.router.totals().deliveries;
+        self.router.delivery(link, arrival, now);
+        self.service.replies_routed += self.router.totals().deliveries - before;
     }
 
     fn request_over(&mut self, connection: u64, address: usize, now: Time) {

@@ -98,6 +98,8 @@ impl Dispatch {
     fn router_row(&self) -> RouterRow {
         let mut counters = *self.router.totals();
         self.router.transit().subtract_from(&mut counters);
+        counters.deliveries = counters.deliveries.saturating_sub(self.service.replies_routed);
+        counters.egress = counters.egress.saturating_sub(self.service.requests_routed);
         counters.add(self.routed_totals());
         RouterRow {
             counters,

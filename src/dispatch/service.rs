@@ -104,6 +104,9 @@ pub struct Service {
     links: BTreeMap<LinkHandle, LinkId>,
     /// Control had no room for one.
     is_pushed_back: bool,
+    /// Requests and replies that this shard routed. The router's own end of each does not count as client traffic.
+    pub(super) requests_routed: u64,
+    pub(super) replies_routed: u64,
 }
 
 /// The handle of the router's link that consumes from an address.

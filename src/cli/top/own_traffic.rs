@@ -14,10 +14,7 @@ pub(super) fn exclude(agent: &Agent, kind: &str, entities: &mut [Entity]) {
     match kind {
         "router" => {
             for router in entities {
-                // Ringway, which alone has `residentMemory`, counts both a request and its reply in each direction.
-                // qdrouterd counts the request in and the reply out.
-                let per_request = if router.contains_key("residentMemory") { 2 } else { 1 };
-                subtract(router, per_request * requests);
+                subtract(router, requests);
             }
         }
         "router.address" => {
