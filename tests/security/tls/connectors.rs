@@ -66,7 +66,12 @@ fn form_network(listening: &OsStr, dialing: &OsStr) {
         output(&mut tool("stat -c -r R0 -t 2")).is_ok_and(|table| table.contains("CN=client,O=Example"))
     });
     let load = format!("load --quiet --json --count 2000 -t 60 --receiver-bus 127.0.0.1:{}", clients[0]);
-    assert_eq!(json::<Value>(&mut tool(&load)).unwrap()["received"], 2000);
+    // qdrouterd releases messages for a new neighbor until its next route computation.
+    wait_until("all messages arrive", || {
+        let result = json::<Value>(&mut tool(&load)).unwrap();
+        assert_eq!(result["lost"], result["outcomes"]["released"]);
+        result["received"] == 2000
+    });
 }
 
 #[test]
