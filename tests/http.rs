@@ -291,7 +291,7 @@ fn what_stays_is_shown_as_delayed_stuck_and_blocked() {
     producer.expect_outcome(0);
     let deadline = Instant::now() + Duration::from_secs(14);
     let shown = |name: &str| Metrics::parse(get(port, "/metrics").text()).value(&format!("qdr_{name}_total"));
-    while shown("deliveries_stuck") == 0.0 {
+    while shown("deliveries_stuck") != 2.0 {
         assert!(Instant::now() < deadline, "never stuck");
         std::thread::sleep(Duration::from_millis(300));
     }
@@ -299,7 +299,8 @@ fn what_stays_is_shown_as_delayed_stuck_and_blocked() {
     producer.expect_outcome(1);
     std::thread::sleep(Duration::from_millis(1100));
     let counted = ["delayed_1sec", "delayed_10sec", "stuck"].map(|name| shown(&format!("deliveries_{name}")));
-    assert_eq!(counted, [1.0, 1.0, 1.0]);
+    assert_eq!(counted, [1.0, 1.0, 0.0]);
+    assert!(get(port, "/metrics").text().contains("ringway_address_stuck_total{address=\"slow\"} 1\n"));
     // The consumer gave no credit for more, and so its sender may have none.
     assert!(shown("links_blocked") >= 1.0);
 }

@@ -27,6 +27,7 @@ impl Traffic {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct RouterDetails {
     pub traffic: Traffic,
+    pub deliveries_stuck: u64,
     /// Other routers in the network. Like the next two, it is the maximum over the shards and not their sum.
     pub nodes: u64,
     pub link_routes: u64,
@@ -69,6 +70,7 @@ impl Details {
     pub(crate) fn merge(&mut self, other: Details) {
         let router = &mut self.router;
         router.traffic.add(&other.router.traffic);
+        router.deliveries_stuck += other.router.deliveries_stuck;
         router.nodes = router.nodes.max(other.router.nodes);
         router.link_routes = router.link_routes.max(other.router.link_routes);
         router.auto_links = router.auto_links.max(other.router.auto_links);
@@ -129,6 +131,7 @@ impl Dispatch {
         let traffic = Traffic { transit: self.router.transit().sent, ..self.broker_traffic(None) };
         RouterDetails {
             traffic,
+            deliveries_stuck: self.router.deliveries_stuck(),
             auto_links: self.autolinks.len() as u64,
             nodes: if self.router.uplink().is_some() { 0 } else { self.router.routes().iter().count() as u64 },
             ..RouterDetails::default()

@@ -5,6 +5,7 @@
 use crate::ids::LinkId;
 use crate::routing::rounds::Round;
 use crate::routing::router::Router;
+use crate::routing::rows::LinkRow;
 use crate::time::Time;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -108,6 +109,9 @@ impl Router {
                 continue;
             }
             told.dry_since = Some(since);
+            if self.link_view(link).is_some_and(|view| LinkRow::new(link, &view).is_used_reply_link()) {
+                continue;
+            }
             self.watch.notice(Notice::Blocked { link, seconds: dry.as_secs() as u32 });
         }
         self.watch.restless |= self.watch.seen_dry;

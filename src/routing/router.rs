@@ -105,6 +105,8 @@ pub struct Router {
     pub(super) looking: Round,
     pub(super) sampling: Sampling,
     pub(super) watch: Watch,
+    /// Stuck deliveries that a consumer's link or a hop has counted.
+    pub(super) stuck_with_consumer: std::collections::BTreeSet<super::delivery::Slot>,
     /// Stuck deliveries that no consumer's link has counted yet.
     pub(super) stuck_without_consumer: std::collections::BTreeSet<super::delivery::Slot>,
     /// Commands in the order in which they were decided.
@@ -159,6 +161,7 @@ impl Router {
             spread: Spread::default(),
             looking: Round::new(LOOKING, now),
             watch: Watch::new(now),
+            stuck_with_consumer: Default::default(),
             stuck_without_consumer: Default::default(),
             sampling: Sampling::new(now),
             outputs: VecDeque::new(),

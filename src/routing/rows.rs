@@ -146,12 +146,20 @@ impl LinkRow {
         self
     }
 
-    /// It has had no credit for long.
+    /// It has had no credit for long, and is not a reply link between requests.
     pub fn is_blocked(&self) -> bool {
-        u64::from(self.zero_credit_seconds) >= BLOCKED.as_secs()
+        u64::from(self.zero_credit_seconds) >= BLOCKED.as_secs() && !self.is_used_reply_link()
     }
 
-    fn new(id: LinkId, view: &LinkView<'_>) -> LinkRow {
+    /// Whether it has delivered from a dynamic address. Request clients often grant credit only with the next request.
+    pub(super) fn is_used_reply_link(&self) -> bool {
+        let is_dynamic = |key: &str| key.starts_with("Ltemp.") || key.starts_with("M0_$temp.");
+        self.direction == Direction::Outgoing
+            && self.counters.deliveries > 0
+            && self.address.as_deref().is_some_and(is_dynamic)
+    }
+
+    pub(super) fn new(id: LinkId, view: &LinkView<'_>) -> LinkRow {
         let direction = view.direction();
         let undelivered = view.undelivered();
         // A sender's list has those that wait as well.

@@ -45,6 +45,12 @@ impl Delivery {
 }
 
 impl Router {
+    /// Returns the deliveries that are stuck now. As in qdrouterd, the incoming and each outgoing delivery of a
+    /// message count separately.
+    pub(crate) fn deliveries_stuck(&self) -> u64 {
+        self.totals.stuck_now() + self.stuck_with_consumer.len() as u64
+    }
+
     /// Looks for deliveries that are stuck, as far as it is time to.
     pub(super) fn look_for_stuck(&mut self) {
         for slot in self.looking.step(self.deliveries.slots(), self.now) {
@@ -88,6 +94,7 @@ impl Router {
         let Some(link) = self.links.get_mut(out_link) else { return };
         if self.stuck_without_consumer.remove(&slot) {
             link.counters.stuck += 1;
+            self.stuck_with_consumer.insert(slot);
             self.notice_stuck(out_link);
         }
     }
@@ -109,6 +116,7 @@ impl Router {
         if is_old {
             self.count_stuck_on_consumer(slot);
             self.stuck_without_consumer.remove(&slot);
+            self.stuck_with_consumer.remove(&slot);
         }
         let record = &self.deliveries[slot];
         if let Some(link) = self.links.get_mut(record.out_link) {

@@ -1,7 +1,9 @@
 //! What the tools print: escaped names, suggestions, and current values in `top`.
 
 use crate::command::{tool, with_file};
-use crate::support::amqp::{accepted, data_message, transfer_frame, DISPOSITION, TRANSFER};
+use crate::support::amqp::{
+    accepted, attach, data_message, dynamic_source, receiver_attach, transfer_frame, DISPOSITION, TRANSFER,
+};
 use crate::support::raw::Raw;
 use crate::support::router::Router;
 use serde_json::Value;
@@ -105,7 +107,7 @@ fn stuck_clears_when_the_deliveries_are_settled() {
     let top = || tool(&router, "top --once -i 0.1").stdout;
     let on_links = || -> u64 {
         let links: Vec<Value> = serde_json::from_str(&tool(&router, "manage query --type=link").stdout).unwrap();
-        links.iter().map(|link| link["deliveriesStuckNow"].as_u64().unwrap()).sum()
+        links.iter().map(|link| link["deliveriesStuck"].as_u64().unwrap()).sum()
     };
     let mut consumer = Raw::session(&router, "consumer");
     let output = consumer.attach_consumer(0, "slow", 1);
@@ -116,7 +118,7 @@ fn stuck_clears_when_the_deliveries_are_settled() {
         sender.send(&transfer_frame(0, id, &data_message(b"x")));
     }
     let first = consumer.expect(TRANSFER);
-    wait_until("two stuck deliveries", || top().contains("stuck 2"));
+    wait_until("two incoming deliveries and one outgoing", || top().contains("stuck 3"));
     assert_eq!(on_links(), 3);
     consumer.settle(&first, accepted());
     sender.expect(DISPOSITION);
@@ -129,4 +131,30 @@ fn stuck_clears_when_the_deliveries_are_settled() {
     sender.expect(DISPOSITION);
     assert!(top().contains("stuck 0"));
     assert_eq!(on_links(), 0);
+}
+
+#[test]
+fn a_reply_link_between_requests_is_not_blocked() {
+    let router = start();
+    let query = |kind: &str| -> Vec<Value> {
+        serde_json::from_str(&tool(&router, &format!("manage query --type={kind}")).stdout).unwrap()
+    };
+    let mut client = Raw::session(&router, "client");
+    let replies = client.attach(receiver_attach("replies", 0, "").with(attach::SOURCE, dynamic_source()));
+    client.credit(&replies, 1);
+    let links = query("link");
+    let key = links.iter().find(|link| link["linkName"] == "replies").unwrap()["owningAddr"].as_str().unwrap();
+    let mut server = Raw::session(&router, "server");
+    let input = server.attach_sender(0, &format!("_local/{}", &key[1..]));
+    server.wait_for_limit(&input, 1);
+    server.send(&transfer_frame(0, 0, &data_message(b"x")));
+    let reply = client.expect(TRANSFER);
+    client.settle(&reply, accepted());
+    drop(server);
+
+    // This one never grants credit, so it is blocked.
+    client.attach(receiver_attach("unused", 1, "").with(attach::SOURCE, dynamic_source()));
+    let is_dry = |link: &&Value| link["zeroCreditSeconds"].as_u64() >= Some(10);
+    wait_until("two links without credit", || query("link").iter().filter(is_dry).count() == 2);
+    assert_eq!(query("router")[0]["linksBlocked"], 1);
 }

@@ -7,9 +7,6 @@ use crate::cli::stat::table::{get, text};
 use crate::config::schema::TYPE_PREFIX;
 use std::collections::HashMap;
 
-/// Ringway's gauge. Its `deliveriesStuck` is cumulative, while qdrouterd's is the gauge.
-const STUCK_NOW: &str = "deliveriesStuckNow";
-
 const ROUTER: &[&str] = &[
     "id",
     "mode",
@@ -24,7 +21,6 @@ const ROUTER: &[&str] = &[
     "deliveriesEgress",
     "deliveriesDelayed1Sec",
     "deliveriesStuck",
-    STUCK_NOW,
     "linksBlocked",
 ];
 const ADDRESS: &[&str] = &[
@@ -57,7 +53,6 @@ const LINK: &[&str] = &[
     "creditWindow",
     "zeroCreditSeconds",
     "deliveriesStuck",
-    STUCK_NOW,
     "acceptedCount",
     "releasedCount",
 ];
@@ -82,11 +77,6 @@ impl Sample {
         let mut query = |kind: &str, attributes: &[&str]| -> Result<Vec<Entity>, Failure> {
             let mut entities = agent.query_known(&format!("{TYPE_PREFIX}{kind}"), attributes, 0)?.entities();
             super::own_traffic::exclude(agent, kind, &mut entities);
-            for entity in &mut entities {
-                if let Some(stuck) = entity.remove(STUCK_NOW) {
-                    entity.insert("deliveriesStuck".to_owned(), stuck);
-                }
-            }
             Ok(entities)
         };
         let router = query("router", ROUTER)?.into_iter().next().unwrap_or_default();

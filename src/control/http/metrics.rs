@@ -100,7 +100,11 @@ fn peers_names(text: &mut Text, figures: &Figures<'_>) {
         ("routers", "Other routers in the network.", details.nodes),
         ("link_routes", "Active link routes.", details.link_routes),
         ("auto_links", "Active autolinks.", details.auto_links),
-        ("deliveries_stuck", "Deliveries that were in the router for ten seconds.", counters.stuck),
+        (
+            "deliveries_stuck",
+            "Current deliveries, in and out, older than ten seconds.",
+            figures.details.deliveries_stuck,
+        ),
         ("links_blocked", "Links without credit for ten seconds or longer.", figures.links_blocked),
     ];
     for (name, help, value) in states {
