@@ -43,6 +43,12 @@ fn random_networks_survive_faults() {
     run_seeds("0..250", network::run);
 }
 
+/// In the first, a message of a restarted router's old instance arrives late. In the second, a partition loses an RA.
+#[test]
+fn routes_recover_from_late_and_lost_control_messages() {
+    assert!(network::run(12_035) + network::run(17_519) > 0);
+}
+
 #[test]
 fn random_edge_routers_survive_faults() {
     run_seeds("0..200", |seed| network::run_with_edges(seed, 1 + seed as usize % 3));

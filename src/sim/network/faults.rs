@@ -9,7 +9,8 @@ use std::time::Duration;
 
 const ADDRESSES: [&str; 5] = ["balanced.0", "balanced.1", "closest.0", "multicast.0", "multicast.1"];
 const UNREACHABLE: u32 = u32::MAX / 4;
-const SETTLING: Duration = Duration::from_secs(8);
+/// An RA lost in a partition is repeated within 5 s, and a request that failed until then within 4 s more.
+const SETTLING: Duration = Duration::from_secs(10);
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Runs a random network of 2 to 8 routers. Returns the number of messages delivered.
