@@ -163,8 +163,9 @@ fn ten_thousand_autolinks_come_and_go_without_a_leak() {
     let broker = Node::start(Program::Ringway(1), "standalone", "broker", &quiet);
     let router = router_of(&broker, &quiet);
     let mut clients = Clients::default();
+    // Credit for every reply: the router rejects requests while many replies wait.
     let (replies, requests) =
-        (clients.receiver(router.port, None, 100), clients.sender(router.port, Some("$management")));
+        (clients.receiver(router.port, None, 20_000), clients.sender(router.port, Some("$management")));
     let reply_to = clients[replies].address.clone().unwrap();
     let figure = |node: &Node, name: &str| node.query("router")[0][name].as_u64().unwrap();
     let (addresses, mut memory) = (figure(&router, "addrCount"), Vec::new());
