@@ -58,7 +58,8 @@ impl Dispatch {
     /// Passes requests on; `push` gives one back that it doesn't take. What follows from it is done by `run`.
     pub fn flush_requests(&mut self, mut push: impl FnMut(Request) -> Result<(), Request>, now: Time) {
         let is_full = self.router.settings().memory.is_full();
-        while let Some(verdict) = self.service.poll(is_full, |link| self.router.sender_backlog(link).unwrap_or(0)) {
+        while let Some(verdict) = self.service.poll(is_full, now, |link| self.router.sender_backlog(link).unwrap_or(0))
+        {
             match verdict {
                 Verdict::Ask(delivery, request) => {
                     let connection = request.connection;

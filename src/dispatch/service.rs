@@ -17,7 +17,9 @@
 use crate::ids::{DeliveryId, LinkHandle, LinkId, SessionNumber, ShardId, WireDelivery};
 use crate::payload::Payload;
 use crate::routing::own_handle;
+use crate::time::Time;
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 /// Where management is asked: `$management` in the network, and on this router (`_local/…`, `_topo/0/<id>/…`).
 pub const ADDRESSES: [&str; 2] = ["$management", "_local/$management"];
@@ -27,6 +29,9 @@ const WINDOW: u32 = 32;
 /// Answers that a requester may have waiting for its receiver's credit, and their bytes but for the last one's.
 const ANSWERS_WAITING_MAX: u32 = 64;
 const ANSWER_BYTES_WAITING_MAX: usize = 1024 * 1024;
+/// How long a requester at either limit is paused before its requests are rejected. Its replies may only be on their
+/// way to another shard or router. Paused requests occupy `WINDOW`, so this also bounds the delay to other requesters.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A request, as its sender wrote it.
 #[derive(Debug)]
@@ -75,13 +80,27 @@ struct Requester {
     is_busy: bool,
     /// Bytes of answers sent since none waited.
     bytes: usize,
+    /// Set when its waiting replies reach a limit, and cleared when none wait.
+    paused_until: Option<Time>,
     /// Its connection is over.
     is_gone: bool,
 }
 
 impl Requester {
     fn new(first: LinkId) -> Requester {
-        Requester { first, from: None, is_busy: false, bytes: 0, is_gone: false }
+        Requester { first, from: None, is_busy: false, bytes: 0, paused_until: None, is_gone: false }
+    }
+
+    /// Returns whether its next request is served or rejected, or `None` while that request has to wait.
+    fn admit(&mut self, waiting_replies: u32, now: Time) -> Option<bool> {
+        if waiting_replies == 0 {
+            (self.bytes, self.paused_until) = (0, None);
+        }
+        let has_room = waiting_replies < ANSWERS_WAITING_MAX && self.bytes < ANSWER_BYTES_WAITING_MAX;
+        if !has_room {
+            self.paused_until.get_or_insert(now + PAUSE_MAX);
+        }
+        self.paused_until.is_none_or(|until| until <= now).then_some(has_room)
     }
 }
 
@@ -102,7 +121,7 @@ pub struct Service {
     requesters: BTreeMap<u64, Requester>,
     /// The links of their answers, by the handle that other shards know.
     links: BTreeMap<LinkHandle, LinkId>,
-    /// Control had no room for one.
+    /// Control had no room for one, or a requester is paused.
     is_pushed_back: bool,
     /// Requests and replies that this shard routed. The router's own end of each does not count as client traffic.
     pub(super) requests_routed: u64,
@@ -160,20 +179,19 @@ impl Service {
 
     /// The oldest request whose requester has none at control. `backlog`: how many deliveries of a link are in the router.
     /// `is_full`: there is no memory for answers.
-    pub fn poll(&mut self, is_full: bool, backlog: impl Fn(LinkId) -> u32) -> Option<Verdict> {
+    pub fn poll(&mut self, is_full: bool, now: Time, backlog: impl Fn(LinkId) -> u32) -> Option<Verdict> {
         self.is_pushed_back = false;
-        let is_free = |one: &Arrived| self.requesters.get(&one.request.connection).is_none_or(|known| !known.is_busy);
-        let at = self.waiting.iter().position(is_free)?;
+        let (at, is_allowed) = self.waiting.iter().enumerate().find_map(|(at, Arrived { request, .. })| {
+            let known = self.requesters.entry(request.connection).or_insert_with(|| Requester::new(request.link));
+            if known.is_busy {
+                return None;
+            }
+            let is_allowed = known.admit(known.from.map_or(0, &backlog), now);
+            self.is_pushed_back |= is_allowed.is_none();
+            Some((at, is_allowed?))
+        })?;
         let Arrived { delivery, request } = self.waiting.remove(at)?;
-        let known = self.requesters.entry(request.connection).or_insert_with(|| Requester::new(request.link));
-        let waits = known.from.map_or(0, backlog);
-        if waits == 0 {
-            known.bytes = 0;
-        }
-        if is_full || waits >= ANSWERS_WAITING_MAX || known.bytes >= ANSWER_BYTES_WAITING_MAX {
-            return Some(Verdict::Reject(delivery, request));
-        }
-        Some(Verdict::Ask(delivery, request))
+        Some(if is_allowed && !is_full { Verdict::Ask(delivery, request) } else { Verdict::Reject(delivery, request) })
     }
 
     /// Control has a request of theirs.

@@ -163,7 +163,6 @@ fn ten_thousand_autolinks_come_and_go_without_a_leak() {
     let broker = Node::start(Program::Ringway(1), "standalone", "broker", &quiet);
     let router = router_of(&broker, &quiet);
     let mut clients = Clients::default();
-    // Credit for every reply: the router rejects requests while many replies wait.
     let (replies, requests) =
         (clients.receiver(router.port, None, 20_000), clients.sender(router.port, Some("$management")));
     let reply_to = clients[replies].address.clone().unwrap();
@@ -177,6 +176,8 @@ fn ten_thousand_autolinks_come_and_go_without_a_leak() {
                     json!({"address": format!("q.{round}.{number}"), "direction": direction, "connection": "broker"});
                 request(operation, "autoLink", &number.to_string(), body).encode("$management", &reply_to, number)
             }));
+            clients.flush(requests);
+            assert_eq!(clients[requests].count(Accepted), clients[requests].sent as usize);
             clients.until("all requests are answered", |clients| clients[replies].received.len() as u64 == count);
             assert!(clients[replies].received.drain(..).all(|reply| Reply::decode(&reply).unwrap().status == status));
             // Each management client has two links.

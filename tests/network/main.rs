@@ -15,5 +15,6 @@ mod edge;
 mod forwarding;
 mod harness;
 mod interior;
+mod pipelined_requests;
 mod recorded;
 mod upgrade;
