@@ -9,7 +9,7 @@ use support::programs::Running;
 use support::router::{Router, PLAIN};
 
 /// Runs a scenario of the program against a router of its own.
-fn run(scenario: &str) {
+fn run(scenario: &str) -> Router {
     // A blocking client sends no heartbeats on one connection while it works on another.
     let router = Router::start_with("idleTimeoutSeconds: 0", PLAIN);
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients/proton-python/management.py");
@@ -17,6 +17,7 @@ fn run(scenario: &str) {
     command.arg(program).args([scenario, "127.0.0.1", &router.port.to_string()]);
     let output = Running::start(&mut command).finish(Duration::from_secs(90));
     assert!(output.trim_end().ends_with("PASS"), "{output}\n{}", router.log());
+    router
 }
 
 #[test]
@@ -56,7 +57,8 @@ fn settled_requests_are_answered() {
 
 #[test]
 fn ten_thousand_addresses_are_created_and_read() {
-    run("many");
+    let cpu_time = run("many").cpu_time();
+    assert!(cpu_time < Duration::from_secs(10), "{cpu_time:?}");
 }
 
 #[test]

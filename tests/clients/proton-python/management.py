@@ -268,7 +268,7 @@ def slow():
 
 
 def many():
-    """10 000 addresses are created in 10 s, and read in pages of 500."""
+    """10 000 addresses are created, and read in pages of 500."""
     node = Node()
     count = 10000
     sender = node.connection.create_sender('$management', name='requests')
@@ -299,7 +299,6 @@ def many():
         offset += 500
     assert len(names) == count, len(names)
     print('created in %.2f s, read in %.2f s' % (created, time.monotonic() - begin))
-    assert created < 10, created
 
 
 def large():
