@@ -73,12 +73,12 @@ class Floor(Server):
 class Router(Server):
     """A router of ours with one listener."""
 
-    def __init__(self, arguments=(), program=ROUTER, cores=ROUTER_CORES, listener="", sections=""):
+    def __init__(self, arguments=(), program=ROUTER, cores=ROUTER_CORES, listener="", sections="", router=""):
         self.port = free_port()
         self.directory = tempfile.mkdtemp(prefix="ringway-perf-")
         configuration = os.path.join(self.directory, "router.conf")
         with open(configuration, "w") as file:
-            file.write("router {\n    mode: standalone\n    id: perf\n}\n")
+            file.write(f"router {{\n    mode: standalone\n    id: perf\n    {router}\n}}\n")
             file.write(f"listener {{\n    host: 127.0.0.1\n    port: {self.port}\n    authenticatePeer: no\n    idleTimeoutSeconds: 0\n    {listener}\n}}\n{sections}")
             file.write("log {\n    module: DEFAULT\n    enable: warning+\n}\n")
         super().__init__([program, "-c", configuration, *arguments], cores)
