@@ -2,7 +2,7 @@
 
 use super::connect::{ConnectOptions, Connection};
 use super::failure::Failure;
-use crate::client::management::{Reply, Request};
+use crate::client::management::{rejection_reason, Reply, Request};
 use crate::engine::{Event, Source};
 use crate::ids::{DeliveryId, LinkHandle, LinkId, SessionNumber};
 use crate::outcome::{State, StateKind};
@@ -261,6 +261,9 @@ impl Agent {
 
     /// What became of the request itself.
     fn taken(&self, state: Option<State>) -> Result<(), Failure> {
+        if let Some(reason) = state.as_ref().and_then(rejection_reason) {
+            return Err(Failure::new(format!("{}: the request was rejected: {reason}", self.address)));
+        }
         let why = match state.map(|state| state.kind) {
             Some(StateKind::Rejected) => "rejected",
             Some(StateKind::Released) => "released",

@@ -121,6 +121,15 @@ fn body(bytes: &[u8]) -> Result<Value, WireError> {
     }
 }
 
+/// Returns the description with which a request was rejected, if it has one.
+pub(crate) fn rejection_reason(outcome: &crate::outcome::State) -> Option<&str> {
+    use crate::wire::state::State;
+    match State::decode(outcome.encoded.as_deref()?) {
+        Ok(State::Rejected { error }) => error?.description,
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -72,7 +72,8 @@ impl Dispatch {
         more: bool,
         now: Time,
     ) -> u64 {
-        let mut held = match self.check_user_id(id, link, held, more, now) {
+        let checked = self.check_user_id(id, link, held, more, now);
+        let mut held = match checked.and_then(|held| self.check_request(id, link, None, held, more, now)) {
             Ok(held) => held,
             Err(cost) => return cost,
         };

@@ -156,6 +156,10 @@ impl Dispatch {
                 return 1;
             }
         };
+        let held = match self.check_request(id, (handle, link), to, held, more, now) {
+            Ok(held) => held,
+            Err(cost) => return cost,
+        };
         let (wire, arrival) = (held.wire, self.arrival_of(id, held, more, to));
         if is_decodable && !has_looped {
             let owner = to.and_then(|to| self.owner_of_address(to)).filter(|owner| *owner != self.shard);

@@ -502,6 +502,7 @@ impl Dispatch {
                 engine.accept_link(link, attached.link, answer);
                 if let Some(peer) = find(&mut self.peers, id) {
                     peer.links.insert(link);
+                    peer.note_dynamic_address(link, attached.dynamic_address.as_deref());
                 }
                 self.autolink_bound(id, link, attached.link);
                 let link = attached.link;

@@ -116,8 +116,13 @@ impl Access {
         !is_url || self.tenant.is_none() && self.is_listed(direction, text, "")
     }
 
-    /// Checks the destination of an anonymous sender's message. Returns the address to route by, or `None` to deny.
+    /// As `check_destination`, for messages that get no further check. Management addresses are therefore excluded.
     pub fn destination<'a>(&self, to: &'a str, buffer: &'a mut AddressBuffer) -> Option<&'a str> {
+        self.check_destination(to, buffer).filter(|routed| !self.inspects(routed))
+    }
+
+    /// Checks the destination of an anonymous sender's message. Returns the address to route by, or `None` to deny.
+    pub fn check_destination<'a>(&self, to: &'a str, buffer: &'a mut AddressBuffer) -> Option<&'a str> {
         let (address, routed) = (normalise(to), self.qualify(to, buffer));
         // qdrouterd compares the prefixed address here, so existing rules may spell out the tenant.
         let is_listed = || {
@@ -140,10 +145,13 @@ impl Access {
         std::str::from_utf8(buffer).unwrap_or_default()
     }
 
+    pub(super) fn is_restricted(&self) -> bool {
+        self.group.is_some() || self.tenant.is_some()
+    }
+
     /// Another router may normalise an address again. If that changed it (`a//`), a check here would prove nothing.
     fn is_checkable(&self, address: &str) -> bool {
-        let is_restricted = self.group.is_some() || self.tenant.is_some();
-        !is_restricted || address.len() <= ADDRESS_BYTES_MAX && normalise(address) == address
+        !self.is_restricted() || address.len() <= ADDRESS_BYTES_MAX && normalise(address) == address
     }
 
     fn is_listed(&self, direction: Direction, address: &str, scope: &str) -> bool {
@@ -172,6 +180,6 @@ impl Access {
     }
 }
 
-fn is_shared(address: &str) -> bool {
+pub(super) fn is_shared(address: &str) -> bool {
     SHARED_PREFIXES.iter().any(|prefix| address.starts_with(prefix))
 }

@@ -13,6 +13,7 @@ mod addresses;
 mod admission;
 mod counters;
 mod hosts;
+mod requests;
 #[cfg(test)]
 pub(crate) mod tests;
 mod vhost;

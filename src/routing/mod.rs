@@ -69,7 +69,7 @@ pub use latency::{LatencySummary, Spread, SPREAD_BOUNDS_MICROSECONDS};
 pub use multicast::STEPS_A_COPY;
 pub(crate) use name::FALLBACK_PHASE;
 pub use name::{normalise, owner, owner_of};
-pub(crate) use name::{Name, EVENTS_ADDRESS};
+pub(crate) use name::{parse as parse_address, Class, Name, EVENTS_ADDRESS};
 pub(crate) use network::{Envelope, Label, NeighborInfo, Path, Subscription, Tracking};
 pub use own::own_handle;
 pub use rate::Rate;

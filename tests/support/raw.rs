@@ -176,6 +176,14 @@ impl Raw {
         }
     }
 
+    /// Accepts a session that the router began, on the same channel number.
+    pub fn answer_begin(&mut self, frame: &Frame) {
+        let (channel, next_incoming_id) = (frame.channel, frame.number(begin::NEXT_OUTGOING_ID));
+        let window_end = frame.number(begin::INCOMING_WINDOW);
+        self.sessions.insert(channel, Session { channel, next_incoming_id, window_end });
+        self.send(&begin_frame().on(channel).with(begin::REMOTE_CHANNEL, channel));
+    }
+
     pub fn attach_sender(&mut self, handle: u32, address: &str) -> Link {
         self.attach(sender_attach(&format!("sender-{handle}"), handle, address))
     }

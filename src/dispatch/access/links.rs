@@ -1,5 +1,6 @@
 //! The check of each link that a peer attaches.
 
+use super::requests::Agent;
 use super::{Guard, LIMIT_EXCEEDED, UNAUTHORIZED};
 use crate::dispatch::{address_of, find, Dispatch};
 use crate::engine::RemoteAttach;
@@ -21,6 +22,7 @@ impl Guard {
     pub fn link_ended(&mut self, link: LinkHandle) {
         self.links.senders.remove(&link);
         self.links.receivers.remove(&link);
+        self.requests.remove(link);
     }
 }
 
@@ -55,6 +57,9 @@ impl Dispatch {
             counted.insert(link);
             if let Terminus::Node { address: Some(address), .. } = &mut attach.terminus {
                 *address = access.qualify(address, &mut AddressBuffer::new()).to_owned();
+                if direction == Direction::Incoming && access.inspects(address) {
+                    peer.guard.requests.agents.insert(link, Agent::at(address, &self.router.settings().router_id));
+                }
             }
             return true;
         };

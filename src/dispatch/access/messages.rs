@@ -1,5 +1,6 @@
 //! The checks of each message: its `user-id` and, from an anonymous sender, its destination.
 
+use super::requests::{FORBIDDEN_REPLY_TO, FORBIDDEN_REQUEST};
 use super::UNAUTHORIZED;
 use crate::dispatch::anonymous::Held;
 use crate::dispatch::{find, Dispatch};
@@ -18,13 +19,13 @@ pub(in crate::dispatch) const FORBIDDEN_TARGET: &str = "policy violation on targ
 /// Returns the error condition for a message that is refused with this description.
 pub(in crate::dispatch) fn condition_of(description: &str) -> &'static str {
     match description {
-        FORGED_USER_ID | FORBIDDEN_TARGET => UNAUTHORIZED,
+        FORGED_USER_ID | FORBIDDEN_TARGET | FORBIDDEN_REPLY_TO | FORBIDDEN_REQUEST => UNAUTHORIZED,
         _ => "amqp:invalid-field",
     }
 }
 
 impl Dispatch {
-    /// Returns whether every `user-id` in a batch is allowed. If not, each delivery must go through `transfer`.
+    /// Returns whether a batch needs no further check. If not, each delivery must go through `transfer`.
     #[inline]
     pub(in crate::dispatch) fn is_batch_allowed(
         &mut self,
@@ -32,7 +33,11 @@ impl Dispatch {
         run: &Arrivals,
         items: &[Arrived],
     ) -> bool {
-        let Some(access) = find(&mut self.peers, id).and_then(|peer| peer.facts.access.as_ref()) else { return true };
+        let Some(peer) = find(&mut self.peers, id) else { return true };
+        let Some(access) = &peer.facts.access else { return true };
+        if peer.guard.requests.agents.contains_key(&run.link) {
+            return false;
+        }
         let is_own = |user, item| message::is_from(run.payload_bytes(item), true, user) == Ok(true);
         access.required_user_id().is_none_or(|user| items.iter().all(|item| is_own(user, item)))
     }
@@ -89,7 +94,7 @@ impl Dispatch {
         now: Time,
     ) -> Option<&'a str> {
         let Some(access) = &find(&mut self.peers, id)?.facts.access else { return Some(to) };
-        let destination = access.destination(to, buffer);
+        let destination = access.check_destination(to, buffer);
         if destination.is_none() {
             self.deny(id, Denied::Message, format_args!("message to '{to:.255}'"), "target address", now);
         }

@@ -1,7 +1,7 @@
 //! Authentication and policy on a connection's own shard.
 //!
-//! A connection passes four checks in order: `login`, `open`, then `links` and `messages`. Whatever is slow or needs
-//! router-wide state goes to the control thread as an [`AccessEvent`]; the connection's input is paused meanwhile.
+//! A connection passes `login` and `open`; then its `links`, `messages` and management `requests` are checked. Whatever
+//! is slow or needs router-wide state goes to the control thread as an [`AccessEvent`], and input is paused meanwhile.
 //!
 //! Invariants:
 //! - Routing hears nothing of a connection before it is admitted.
@@ -12,6 +12,7 @@ mod links;
 mod login;
 mod messages;
 mod open;
+mod requests;
 
 use super::{find, Dispatch, Notification};
 use crate::engine::RemoteOpen;
@@ -26,6 +27,7 @@ use std::sync::Arc;
 use zeroize::Zeroizing;
 
 pub(super) use messages::{condition_of, FORBIDDEN_TARGET};
+pub(super) use requests::FORBIDDEN_REPLY_TO;
 
 const UNAUTHORIZED: &str = "amqp:unauthorized-access";
 const LIMIT_EXCEEDED: &str = "amqp:resource-limit-exceeded";
@@ -84,6 +86,7 @@ pub(super) struct Guard {
     slot: Option<Slot>,
     seat: Option<Arc<Seat>>,
     links: links::Counted,
+    requests: requests::RequestLinks,
 }
 
 /// State that is needed only until the connection is open.

@@ -1,11 +1,13 @@
 //! Authentication and policy on a running router with two shards.
 
+mod autolinks;
 mod connectors;
 mod limits;
 mod logins;
 mod networks;
 mod passwd;
 mod permissions;
+mod requests;
 mod service;
 
 use crate::support::amqp::*;
@@ -127,13 +129,21 @@ impl Server {
         let sections = section("listener", &format!("host: 127.0.0.1; port: {port}; {listener}")) + sections;
         // Every test thereby also shows that this option weakens nothing.
         let arguments = ["--shards", "2", "--allow-unsupported"];
-        let mut router = Router::start_all("policyVhost: admin", &router.replace("; ", "\n"), &sections, &arguments);
+        // A starved neighbor must not count as lost.
+        let router = format!("helloMaxAgeSeconds: 60; {router}").replace("; ", "\n");
+        let mut router = Router::start_all("policyVhost: admin", &router, &sections, &arguments);
         Raw::open(&router, "ready").close();
         Server { admin: std::mem::replace(&mut router.port, port), router }
     }
 
     fn manage(&self, arguments: &str) -> Result<String, String> {
         tool(self.admin, &format!("manage {arguments}"), "")
+    }
+
+    /// Waits for routes in both directions.
+    fn wait_for_router(&self, id: &str) {
+        let arguments = format!("stat -g -t 2 -r {id} -b 127.0.0.1:{}", self.admin);
+        wait_until(id, || run(Command::new(program()).args(arguments.split(' ')), "").is_ok());
     }
 
     fn query(&self, entity: &str) -> Vec<Json> {
@@ -184,6 +194,16 @@ impl Server {
     }
 }
 
+/// Opens a connection to any listener, without SASL.
+fn open_at(port: u16, open: Frame) -> Raw {
+    let mut raw = Raw::connect_port(port);
+    raw.send_bytes(&AMQP_HEADER);
+    raw.send(&open);
+    assert_eq!(raw.read_header(), AMQP_HEADER);
+    raw.expect(OPEN);
+    raw
+}
+
 fn sasl_frame(code: u64) -> Frame {
     Frame { sasl: true, ..Frame::new(code) }
 }
@@ -231,7 +251,7 @@ fn message(user_id: &str, to: &str, body: &str) -> Vec<u8> {
 /// Sends the connection's only link's message number `id`.
 fn send(raw: &mut Raw, link: &Link, id: u32, message: &[u8]) {
     raw.wait_for_limit(link, id + 1);
-    raw.send(&transfer_frame(link.handle, id, message));
+    raw.send(&transfer_frame(link.handle, id, message).on(link.channel));
 }
 
 #[track_caller]

@@ -19,6 +19,7 @@ fn tenants_hold(mode: &str, role: &str) {
     let sections = connector + &policy("") + &vhost("red", "", everybody(json!({"targets": "q, _topo/*"})));
     let near = Server::start(&format!("mode: {mode}; id: near"), "multiTenant: yes; stripAnnotations: no", &sections);
 
+    near.wait_for_router("far");
     let (mut own, mut foreign) = (far.session("", "").unwrap(), far.session("", "").unwrap());
     for (handle, address) in (0..).zip(["blue/q", "q", "red/secret"]) {
         foreign.attach_consumer(handle, address, 10);
@@ -55,12 +56,6 @@ fn tenants_hold(mode: &str, role: &str) {
         assert_ne!(anonymous.expect_outcome(id).code(), Some(ACCEPTED));
     }
     foreign.close();
-
-    // An administrator's request that arrives over a router connection has that connection's permissions.
-    let row = far.find("connection", "container", "client");
-    let identity = row["identity"].as_str().unwrap();
-    near.manage(&format!("update -r far --type connection --identity {identity} adminStatus=deleted")).unwrap();
-    own.expect_close("amqp:connection:forced");
 }
 
 #[test]

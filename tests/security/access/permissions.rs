@@ -199,7 +199,7 @@ fn a_rejected_message_returns_its_credit() {
     }
 }
 
-/// The rules that docs/policy.md gives for `allowAdminStatusUpdate` in a network.
+/// The rules that docs/policy.md gives for management of the local router only.
 #[test]
 fn targets_keep_a_user_from_the_management_of_other_routers() {
     let group = json!({"targets": null, "targetPattern": "$management, _topo/0/*/temp/*, _edge/*/temp/*"});

@@ -2,6 +2,7 @@
 
 use super::message::{self, Body, Message, LOOKUP, STATUS_NOT_FOUND, STATUS_OK};
 use super::{Purpose, LOOKUP_ADDRESS};
+use crate::dispatch::access::{condition_of, FORBIDDEN_REPLY_TO};
 use crate::dispatch::link_route::attach::is_routable;
 use crate::dispatch::link_route::table::Lookup;
 use crate::dispatch::service::NO_WIRE;
@@ -11,7 +12,7 @@ use crate::ids::{ConnectionId, LinkHandle, LinkId, Port};
 use crate::link::{Direction, Mode, Role, Terminus};
 use crate::network::NeighborConnection;
 use crate::outcome::{Fault, State};
-use crate::policy::AddressBuffer;
+use crate::policy::{AddressBuffer, Denied};
 use crate::routing::{normalise, rejected, Arrival};
 use crate::time::Time;
 use crate::wire::value::Value;
@@ -57,6 +58,10 @@ impl Dispatch {
         let Some((to, reply)) = self.lookup_reply(id, &Message::read(request)) else {
             return rejected("amqp:invalid-field", "not a version 1 link route lookup");
         };
+        if find(&mut self.peers, id).is_some_and(|peer| !peer.may_reply_to(to)) {
+            self.deny(id, Denied::Message, format_args!("address lookup"), "reply-to address", now);
+            return rejected(condition_of(FORBIDDEN_REPLY_TO), FORBIDDEN_REPLY_TO);
+        }
         let payload = self.packer.pack_all(&reply);
         let arrival =
             Arrival { wire: NO_WIRE, message_format: 0, settled: true, complete: true, payload, to: Some(to) };
