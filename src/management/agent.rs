@@ -165,7 +165,8 @@ impl Agent {
         // qdrouterd accepts `type` in place of `entityType`.
         if operation == "QUERY" && !is_node {
             let entity_type = self.requested_type(request, "entityType")?.or(kind);
-            return self.query(request, entity_type).map(Step::Query).map(Plan::Step);
+            let defaults = entity_type.and_then(|kind| self.qdrouterd_columns(kind));
+            return self.query(request, entity_type, defaults).map(Step::Query).map(Plan::Step);
         }
         if is_node && self.is_self(request) {
             return self.node_operation(&operation, request);
@@ -207,7 +208,7 @@ impl Agent {
         let types = types.map(|one| (&one.long, one));
         let mut out = Out::default();
         match operation {
-            "QUERY" => return self.query(request, entity_type).map(Step::Query).map(Plan::Step),
+            "QUERY" => return self.query(request, entity_type, None).map(Step::Query).map(Plan::Step),
             "GET-TYPES" => out.map(types, |out, one: &EntityType| {
                 out.list(&one.bases, |out, base| out.text(&self.schema.get(*base).long))
             }),
@@ -229,7 +230,25 @@ impl Agent {
         Ok(Plan::Step(Step::Answer(Response::ok(out))))
     }
 
-    fn query(&self, request: &Request, entity_type: Option<usize>) -> Result<Query, Refusal> {
+    /// Returns a table's columns without those that Ringway adds, if it adds any. Proton decodes at most 65,535 values
+    /// per message, so further columns would cost a client written for qdrouterd some of its rows.
+    fn qdrouterd_columns(&self, kind: usize) -> Option<Vec<String>> {
+        let first_added = match self.schema.get(kind).source {
+            Source::Addresses => "ingressRate",
+            Source::Links => "creditWindow",
+            _ => return None,
+        };
+        let shared = self.shown(kind).into_iter().take_while(|name| *name != first_added);
+        Some(["name", "identity", "type"].into_iter().chain(shared).map(str::to_owned).collect())
+    }
+
+    /// `defaults` are the columns if the request names none. `None` stands for all.
+    fn query(
+        &self,
+        request: &Request,
+        entity_type: Option<usize>,
+        defaults: Option<Vec<String>>,
+    ) -> Result<Query, Refusal> {
         let offset = request.property("offset").map_or(Ok(0), |_| count(request, "offset"))?;
         let offset = if offset == usize::MAX { 0 } else { offset };
         let attributes = request.attributes.iter().flatten();
@@ -247,7 +266,7 @@ impl Agent {
             }
             Some(_) => return Err(refuse(Status::BadRequest, "attributeNames is not a list")),
         };
-        Query::new(self, entity_type, names, offset, count(request, "count")?)
+        Query::new(self, entity_type, names.or(defaults), offset, count(request, "count")?)
     }
 
     fn json_schema(&self, request: &Request) -> Result<String, Refusal> {
