@@ -99,6 +99,7 @@ impl Dispatch {
         let mut counters = *self.router.totals();
         self.router.transit().subtract_from(&mut counters);
         counters.deliveries = counters.deliveries.saturating_sub(self.service.replies_routed);
+        counters.presettled = counters.presettled.saturating_sub(self.service.replies_routed);
         counters.egress = counters.egress.saturating_sub(self.service.requests_routed);
         counters.add(self.routed_totals());
         RouterRow {

@@ -47,9 +47,8 @@ impl Dispatch {
         let Some(half) = self.link_routes.halves.get_mut(id) else { return };
         self.deliveries_in += u64::from(count);
         half.counters.arrived_run(count, settled);
-        if half.role != Role::InterRouter {
-            self.link_routes.totals.arrived_run(count, settled);
-        }
+        // As in qdrouterd, a routed link counts as ingress on every router that it passes.
+        self.link_routes.totals.arrived_run(count, settled);
         if half.role == Role::RouteContainer {
             self.link_routes.traffic.ingress_route_container += u64::from(count);
         }
@@ -143,12 +142,13 @@ impl Dispatch {
                 }
             }
             Signal::ReceiverDisposition { first, count, state, settled } => {
-                if let Some(state) = state.as_ref().filter(|_| settled) {
-                    counters.outcomes(state.kind, count);
-                }
                 for offset in 0..count {
                     let wire = WireDelivery { session: link.session, delivery_id: first.wrapping_add(offset) };
                     engine.dispose_incoming(wire, state.clone(), settled);
+                }
+                if let Some(state) = state.filter(|_| settled) {
+                    counters.outcomes(state.kind, count);
+                    self.link_routes.totals.outcomes(state.kind, count);
                 }
             }
             Signal::Released { bytes } => {

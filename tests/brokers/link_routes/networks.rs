@@ -53,8 +53,14 @@ fn check_interiors(near: Program, far: Program) {
     let far = Node::start(far, "interior", "far", &route_to(&broker));
     let near = Node::interior(near, "near", &[&far]);
     wait_for_destinations(&near, &["Cqueue", "Dqueue"], 1);
+    let totals =
+        || ["deliveriesIngress", "acceptedDeliveries"].map(|name| near.query("router")[0][name].as_u64().unwrap());
+    let before = totals();
     check_traffic_and_loss(&near, &mut broker);
     wait_for_destinations(&near, &["Cqueue", "Dqueue"], 0);
+    // Each message arrived from the client, and again from the broker's router.
+    let after = totals();
+    assert!((0..2).all(|at| after[at] >= before[at] + 602), "{before:?}, then {after:?}");
 }
 
 /// The broker's edge proxies its routes to the interior, and the clients' edge looks them up there.
