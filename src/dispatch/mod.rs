@@ -647,13 +647,14 @@ impl Dispatch {
             engine.handle_timeout(now);
         }
         self.handle_heartbeat_timeout(id, now);
+        self.reclaim_stream_links(id, now);
     }
 
     /// When to call `handle_timeout` though nothing happens.
     #[inline]
     pub fn connection_timeout(&mut self, id: ConnectionId) -> Option<Time> {
         let peer = find(&mut self.peers, id)?;
-        crate::time::earliest([peer.engine.poll_timeout(), peer.heartbeat_timeout()])
+        crate::time::earliest([peer.engine.poll_timeout(), peer.heartbeat_timeout(), peer.stream_timeout()])
     }
 
     /// Whether bytes are to be read at all now.

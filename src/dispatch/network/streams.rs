@@ -3,20 +3,22 @@
 use super::links::Kind;
 use super::{Neighbor, RouterLink};
 use crate::dispatch::service::NO_WIRE;
-use crate::dispatch::{find, writing, Dispatch};
+use crate::dispatch::{find, writing, Dispatch, Peer};
 use crate::engine::Sent;
 use crate::ids::{ConnectionId, DeliveryId, LinkHandle, SessionNumber};
 use crate::link::Direction;
 use crate::mesh::{Note, Outbound};
 use crate::outcome::State;
 use crate::payload::Payload;
+use crate::time::Time;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// The most streaming links to one neighbor. Further streams are released.
 const LINKS_MAX: usize = 4096;
 
-/// The number of idle links that stay attached.
-const IDLE_LINKS_MAX: usize = 32;
+/// Links that stay idle for this long are closed, except for one.
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
 enum Stream {
     Queued { complete: bool, payload: Payload },
@@ -32,6 +34,10 @@ pub(super) struct Streams {
     /// A new link that has not had credit yet.
     opening: Option<LinkHandle>,
     opened: u64,
+    /// The end of the current idle interval.
+    reclaim_at: Option<Time>,
+    /// How many links at the start of `idle` were not used in that interval.
+    unused: usize,
 }
 
 impl Streams {
@@ -50,6 +56,20 @@ impl Streams {
 
     pub fn links(&self) -> impl Iterator<Item = &RouterLink> {
         self.links.values()
+    }
+
+    fn schedule_reclaim(&mut self, now: Time) {
+        if self.reclaim_at.is_none() && self.idle.len() > 1 {
+            (self.reclaim_at, self.unused) = (Some(now + IDLE_INTERVAL), self.idle.len() - 1);
+        }
+    }
+}
+
+impl Peer {
+    /// Returns when to call [`Dispatch::reclaim_stream_links`].
+    #[inline]
+    pub(in crate::dispatch) fn stream_timeout(&self) -> Option<Time> {
+        self.neighbor.as_ref()?.streams.reclaim_at
     }
 }
 
@@ -72,6 +92,7 @@ impl Dispatch {
             return None;
         }
         let link = streams.idle.remove(position);
+        streams.unused -= usize::from(position < streams.unused);
         if let Some(Stream::Queued { complete, payload }) = streams.streams.insert(delivery, Stream::Sending(link)) {
             if engine.forward(link.handle, delivery, message_format, settled, complete, payload) != Sent::Partly {
                 self.stream_sent(id, delivery, 0, true);
@@ -138,19 +159,35 @@ impl Dispatch {
 
     /// Reports a stream's progress, and returns its link to the pool at its end. Other deliveries are ignored.
     pub(super) fn stream_sent(&mut self, id: ConnectionId, delivery: DeliveryId, bytes: usize, complete: bool) {
-        let Some((Neighbor { streams, .. }, engine)) = self.neighbor_engine(id) else { return };
+        let now = self.router.now();
+        let Some((Neighbor { streams, .. }, _)) = self.neighbor_engine(id) else { return };
         let Some(&Stream::Sending(link)) = streams.streams.get(&delivery) else { return };
         if complete {
             streams.streams.remove(&delivery);
             streams.idle.push(link);
-            let oldest = streams.idle[0];
-            let is_spare = engine.link_unsettled(oldest.handle) == 0 && engine.session_links(oldest.session) == 1;
-            if streams.idle.len() > IDLE_LINKS_MAX && is_spare && streams.opening.is_none() {
-                streams.links.remove(&streams.idle.remove(0).handle);
-                engine.close_link(oldest.handle);
-                engine.close_session(oldest.session);
-            }
+            streams.schedule_reclaim(now);
         }
         self.tell_owner(delivery, Note::PayloadSent { delivery, bytes, complete });
+    }
+
+    /// Closes the links that were idle for a whole interval, and their sessions.
+    pub(in crate::dispatch) fn reclaim_stream_links(&mut self, id: ConnectionId, now: Time) -> Option<()> {
+        let (Neighbor { streams, .. }, engine) = self.neighbor_engine(id)?;
+        streams.reclaim_at.take_if(|at| *at <= now)?;
+        let used = streams.idle.split_off(std::mem::take(&mut streams.unused));
+        streams.idle.retain(|link| {
+            let is_needed = engine.link_unsettled(link.handle) > 0
+                || engine.session_links(link.session) > 1
+                || streams.opening == Some(link.handle);
+            if !is_needed {
+                streams.links.remove(&link.handle);
+                engine.close_link(link.handle);
+                engine.close_session(link.session);
+            }
+            is_needed
+        });
+        streams.idle.extend(used);
+        streams.schedule_reclaim(now);
+        Some(())
     }
 }
