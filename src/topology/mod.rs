@@ -212,6 +212,7 @@ impl Topology {
         if now >= self.last.tick + TICK {
             self.tick(now);
         }
+        self.output.release_addresses(now);
         if self.route_timer.fire(now) {
             self.compute_routes(now);
         }
@@ -235,7 +236,11 @@ impl Topology {
     /// Returns when to call `handle_timeout`. It is never before the time of the latest call.
     pub(crate) fn poll_timeout(&self) -> Time {
         let timers = [&self.route_timer, &self.advertisement_timer, &self.address_timer, &self.capacity_timer];
-        let deadlines = timers.into_iter().filter_map(HoldDown::deadline).chain(self.next_request);
+        let deadlines = timers
+            .into_iter()
+            .filter_map(HoldDown::deadline)
+            .chain(self.next_request)
+            .chain(self.output.next_release());
         deadlines.fold(self.last.tick + TICK, Time::min).max(self.now)
     }
 

@@ -12,6 +12,10 @@ use std::time::Duration;
 /// HELLOs of a router that restarted can still be in transit on its old connection for this long.
 const RESTART_OVERLAP: Duration = Duration::from_secs(1);
 
+/// qdrouterd gives senders credit as soon as it learns an address, but releases their messages until it has a route.
+/// It computes routes once per second: a new neighbor within one second, and the routers behind that within two.
+const QDROUTERD_CONVERGENCE: Duration = Duration::from_millis(2250);
+
 /// A working two-way connection to a neighbor.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Adjacency {
@@ -101,6 +105,9 @@ impl Neighbors {
             return;
         }
         let is_two_way = seen.contains(&output.id());
+        if is_two_way && !sender.is_ringway && !link.heard.as_ref().is_some_and(|heard| heard.is_two_way) {
+            output.hold_addresses(connection, now + QDROUTERD_CONVERGENCE);
+        }
         let heard = Heard { id: sender.id.into(), instance: sender.instance, at: now, is_two_way };
         if link.heard.replace(heard).is_none() {
             // Answering at once establishes the adjacency in one round trip.

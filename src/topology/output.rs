@@ -3,11 +3,23 @@
 use super::message::{Body, Destination, Envelope};
 use crate::log::{Level, Module};
 use crate::network::{AddressDelta, NeighborConnection, NetworkUpdate, RouterIndex};
-use std::collections::VecDeque;
+use crate::time::Time;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// The number of address changes that a shard applies in one step.
 const DELTAS_PER_UPDATE: usize = 256;
+
+/// Address updates beyond this size end a hold early.
+const HELD_BYTES_MAX: usize = 1 << 20;
+
+/// Address updates that wait until a neighbor can use them.
+#[derive(Default)]
+struct Hold {
+    until: Time,
+    bytes: usize,
+    updates: Vec<NetworkUpdate>,
+}
 
 #[derive(Debug)]
 pub(crate) struct LogLine {
@@ -19,6 +31,7 @@ pub(crate) struct LogLine {
 pub(super) struct Output {
     id: Arc<str>,
     instance: u64,
+    holds: BTreeMap<NeighborConnection, Hold>,
     pub is_tracing: bool,
     pub updates: VecDeque<NetworkUpdate>,
     pub lines: VecDeque<LogLine>,
@@ -26,7 +39,14 @@ pub(super) struct Output {
 
 impl Output {
     pub(super) fn new(id: Arc<str>, instance: u64) -> Output {
-        Output { id, instance, is_tracing: false, updates: VecDeque::new(), lines: VecDeque::new() }
+        Output {
+            id,
+            instance,
+            holds: BTreeMap::new(),
+            is_tracing: false,
+            updates: VecDeque::new(),
+            lines: VecDeque::new(),
+        }
     }
 
     /// Returns this router's id.
@@ -70,27 +90,53 @@ impl Output {
         to: Destination<'_>,
         via: impl IntoIterator<Item = NeighborConnection>,
     ) {
-        if self.transmit(via, |output| body.encode(&output.id, output.instance, to)) {
+        if self.transmit(body.kind().0, via, |output| body.encode(&output.id, output.instance, to)) {
             self.trace(format_args!("SENT to {to:?}"), body);
         }
     }
 
     pub(super) fn forward(&mut self, envelope: &Envelope<'_>, via: impl IntoIterator<Item = NeighborConnection>) {
-        self.transmit(via, |output| envelope.forwarded_by(&output.id));
+        self.transmit(envelope.opcode, via, |output| envelope.forwarded_by(&output.id));
     }
 
     /// Encodes the message only if there is a connection, and returns whether there was one.
     fn transmit(
         &mut self,
+        opcode: &str,
         via: impl IntoIterator<Item = NeighborConnection>,
         encode: impl Fn(&Output) -> Vec<u8>,
     ) -> bool {
         let mut encoded: Option<Arc<[u8]>> = None;
         for connection in via {
             let message = encoded.get_or_insert_with(|| encode(self).into()).clone();
-            self.push(NetworkUpdate::Send { connection, message });
+            let (bytes, update) = (message.len(), NetworkUpdate::Send { connection, message });
+            let Some(hold) = self.holds.get_mut(&connection).filter(|_| opcode == "MAU") else {
+                self.push(update);
+                continue;
+            };
+            hold.updates.push(update);
+            hold.bytes += bytes;
+            if hold.bytes > HELD_BYTES_MAX {
+                self.updates.extend(hold.updates.drain(..));
+            }
         }
         encoded.is_some()
+    }
+
+    /// Delays the address updates on a connection, forwarded ones included.
+    pub(super) fn hold_addresses(&mut self, connection: NeighborConnection, until: Time) {
+        self.holds.entry(connection).or_default().until = until;
+    }
+
+    /// Returns when to call `release_addresses`.
+    pub(super) fn next_release(&self) -> Option<Time> {
+        self.holds.values().map(|hold| hold.until).min()
+    }
+
+    pub(super) fn release_addresses(&mut self, now: Time) {
+        let due = self.holds.values_mut().filter(|hold| hold.until <= now);
+        self.updates.extend(due.flat_map(|hold| hold.updates.drain(..)));
+        self.holds.retain(|_, hold| hold.until > now);
     }
 
     pub(super) fn remote_addresses(&mut self, router: RouterIndex, deltas: &[AddressDelta]) {

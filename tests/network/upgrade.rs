@@ -1,6 +1,7 @@
 //! Replacing the routers of a running qdrouterd network. Needs `$QDROUTERD`; also runs `$QDSTAT` if that is set.
 
-use crate::harness::{check_all_traffic, Load, Node, Program};
+use crate::harness::{check_all_traffic, Clients, Load, Node, Program};
+use ringway::outcome::StateKind::Accepted;
 use std::process::Command;
 
 fn wait_for_ring(ring: &[Node; 4]) {
@@ -44,4 +45,20 @@ fn a_ring_of_qdrouterd_is_replaced_one_by_one_under_load() {
         check_all_routers_answer(&ring[next]);
     }
     check_all_traffic(&ring[0], &ring.each_ref());
+}
+
+#[test]
+fn qdrouterd_releases_nothing_for_a_router_that_has_just_joined() {
+    let Some(qdrouterd) = Program::qdrouterd() else { return };
+    let far = Node::interior(qdrouterd, "far", &[]);
+    let near = Node::interior(qdrouterd, "near", &[&far]);
+    far.wait_for_route("near", 1);
+    let mut clients = Clients::default();
+    let senders = [&near, &far].map(|node| clients.sender(node.port, Some("work")));
+    senders.into_iter().for_each(|sender| clients.queue(sender, None, 20));
+    let joined = Node::interior(Program::Ringway(1), "joined", &[&near]);
+    joined.wait_for_route("near", 1);
+    clients.receiver(joined.port, Some("work"), 10);
+    senders.into_iter().for_each(|sender| clients.flush(sender));
+    assert_eq!(senders.map(|sender| clients[sender].count(Accepted)), [20; 2]);
 }
