@@ -18,6 +18,7 @@
 //!   unless it goes straight on into a consumer's output, which has its own bound; a link is refused, and a session.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::Arc;
 
 /// The account of one router.
 #[derive(Debug)]
@@ -62,6 +63,11 @@ impl Memory {
     #[inline]
     pub(crate) fn shard_share(&self) -> usize {
         self.shard_share
+    }
+
+    /// Returns the number of shards that use this account.
+    pub(crate) fn shards(&self) -> usize {
+        self.limit.checked_div(self.shard_share).unwrap_or(1)
     }
 
     /// Returns the bytes of free buffers that one pool of a shard may keep. They do not count against the limit.
@@ -179,6 +185,38 @@ impl Memory {
 
     pub fn connections(&self) -> usize {
         self.connections.load(Relaxed)
+    }
+}
+
+/// Bytes that count against the limit until this is dropped.
+pub(crate) struct Charge {
+    memory: Arc<Memory>,
+    bytes: usize,
+}
+
+impl Charge {
+    pub(crate) fn new(memory: Arc<Memory>) -> Charge {
+        Charge { memory, bytes: 0 }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn add(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        self.memory.add(bytes);
+    }
+
+    pub(crate) fn remove(&mut self, bytes: usize) {
+        self.bytes -= bytes;
+        self.memory.remove(bytes);
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.memory.remove(self.bytes);
     }
 }
 

@@ -13,6 +13,9 @@ pub(crate) const ROUTERS_MAX: usize = 128;
 /// The maximum size of a control message. A full address list is the only large one.
 pub(crate) const CONTROL_MESSAGE_BYTES_MAX: usize = 64 << 20;
 
+/// What an address of another router counts as against the memory limit, apart from its name.
+pub(crate) const REMOTE_ADDRESS_BYTES: usize = 1536;
+
 /// A router's slot in the [`RouteTable`]. A slot is reused only after all addresses of its router were withdrawn.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct RouterIndex(pub u8);

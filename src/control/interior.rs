@@ -3,11 +3,13 @@
 use super::management::Management;
 use crate::config::RouterConfig;
 use crate::log::{Level, Module};
+use crate::memory::Memory;
 use crate::network::{NetworkEvent, NetworkUpdate};
 use crate::time::Time;
 use crate::topology::{Settings, Topology};
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::sync::Notify;
 
@@ -23,7 +25,7 @@ fn since_1970() -> Duration {
 }
 
 impl Interior {
-    pub(super) fn new(config: &RouterConfig, router_id: &str) -> Interior {
+    pub(super) fn new(config: &RouterConfig, router_id: &str, memory: Arc<Memory>) -> Interior {
         let seconds = |seconds: u32| Duration::from_secs(seconds.into());
         let settings = Settings {
             id: router_id.into(),
@@ -36,7 +38,7 @@ impl Interior {
             link_state_max_age: seconds(config.remote_ls_max_age_seconds),
         };
         Interior {
-            topology: RefCell::new(Topology::new(settings, Time::ZERO)),
+            topology: RefCell::new(Topology::new(settings, memory, Time::ZERO)),
             started: Instant::now(),
             wake: Notify::new(),
         }

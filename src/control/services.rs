@@ -56,7 +56,7 @@ impl Services {
             refusals: Refusals::default(),
             auth: Auth::new(config)?,
             policy: PolicyService::new(config)?,
-            interior: (mode == Mode::Interior).then(|| Interior::new(&config.router, router_id)),
+            interior: (mode == Mode::Interior).then(|| Interior::new(&config.router, router_id, memory.clone())),
         })
     }
 

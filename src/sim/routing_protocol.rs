@@ -33,7 +33,7 @@ impl Router {
     fn new(number: usize, instance: u64, now: Time) -> Router {
         let id = format!("R{number}");
         Router {
-            topology: Topology::new(Settings::new(&id, instance), now),
+            topology: Topology::new(Settings::new(&id, instance), Arc::default(), now),
             id,
             addresses: BTreeSet::new(),
             capacities: BTreeMap::new(),

@@ -1,34 +1,12 @@
 //! Address synchronization: this router's numbered list of addresses, and its copy of each other router's.
 
+use super::keys::{RemoteKeys, Usage};
 use super::message::{Body, Entry};
 use super::timer::Retry;
-use crate::network::{AddressChange, AddressDelta, DistributionHint, CONTROL_MESSAGE_BYTES_MAX};
+use crate::network::{AddressChange, AddressDelta, DistributionHint};
 use crate::time::Time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// What a stored key costs beyond its text.
-const KEY_OVERHEAD_BYTES: usize = 32;
-
-/// Limits the memory for one router's keys to about the size of its largest possible address list.
-#[derive(Default)]
-pub(super) struct KeyBudget {
-    used: usize,
-}
-
-impl KeyBudget {
-    pub(super) fn reserve(&mut self, key: &str) -> bool {
-        let fits = self.used < CONTROL_MESSAGE_BYTES_MAX;
-        if fits {
-            self.used += key.len() + KEY_OVERHEAD_BYTES;
-        }
-        fits
-    }
-
-    pub(super) fn release(&mut self, key: &str) {
-        self.used -= key.len() + KEY_OVERHEAD_BYTES;
-    }
-}
 
 #[derive(Default)]
 pub(super) struct LocalAddresses {
@@ -92,7 +70,7 @@ pub(super) struct RemoteAddresses {
     /// The highest sequence number that the router is known to have reached.
     advertised_seq: u64,
     keys: BTreeSet<Arc<str>>,
-    budget: KeyBudget,
+    usage: Usage,
     is_truncated: bool,
     pub request: Retry,
 }
@@ -121,49 +99,63 @@ impl RemoteAddresses {
     }
 
     /// Applies a differential update if it is the next in sequence.
-    pub(super) fn change(&mut self, seq: u64, add: &[Entry<'_>], del: &[&str], now: Time) -> Vec<AddressDelta> {
-        let deltas = if seq == self.seq + 1 { self.apply(seq, add, del) } else { Vec::new() };
+    pub(super) fn change(
+        &mut self,
+        seq: u64,
+        add: &[Entry<'_>],
+        del: &[&str],
+        keys: &mut RemoteKeys,
+        now: Time,
+    ) -> Vec<AddressDelta> {
+        let deltas = if seq == self.seq + 1 { self.apply(seq, add, del, keys) } else { Vec::new() };
         self.expect(seq, now);
         deltas
     }
 
     /// Replaces the list, unless a later one has already arrived.
-    pub(super) fn replace(&mut self, seq: u64, exist: &[Entry<'_>], now: Time) -> Vec<AddressDelta> {
-        if seq <= self.seq {
+    pub(super) fn replace(
+        &mut self,
+        seq: u64,
+        exist: &[Entry<'_>],
+        keys: &mut RemoteKeys,
+        now: Time,
+    ) -> Vec<AddressDelta> {
+        if seq < self.seq || seq == self.seq && !self.is_truncated {
             return Vec::new();
         }
+        self.is_truncated = false;
         let mut stale = self.keys.clone();
         for (key, _) in exist {
             stale.remove(*key);
         }
-        let deltas = self.apply(seq, exist, &stale.iter().map(|key| &**key).collect::<Vec<_>>());
+        let deltas = self.apply(seq, exist, &stale.iter().map(|key| &**key).collect::<Vec<_>>(), keys);
         self.expect(seq, now);
         deltas
     }
 
-    fn apply(&mut self, seq: u64, add: &[Entry<'_>], del: &[&str]) -> Vec<AddressDelta> {
+    fn apply(&mut self, seq: u64, add: &[Entry<'_>], del: &[&str], keys: &mut RemoteKeys) -> Vec<AddressDelta> {
         self.seq = seq;
         let mut deltas = Vec::new();
         for key in del.iter().filter_map(|key| self.keys.take(*key)) {
-            self.budget.release(&key);
+            keys.release(&key, &mut self.usage);
             deltas.push(AddressDelta { key, change: AddressChange::Removed });
         }
         for &(key, hint) in add {
             if self.keys.contains(key) {
                 continue;
             }
-            if !self.budget.reserve(key) {
+            let Some(key) = keys.acquire(key, &mut self.usage) else {
                 self.is_truncated = true;
-                break;
-            }
-            let key: Arc<str> = key.into();
+                continue;
+            };
             self.keys.insert(key.clone());
             deltas.push(AddressDelta { key, change: AddressChange::Added(hint) });
         }
         deltas
     }
 
-    pub(super) fn clear(&mut self) -> Vec<AddressDelta> {
+    pub(super) fn clear(&mut self, keys: &mut RemoteKeys) -> Vec<AddressDelta> {
+        self.keys.iter().for_each(|key| keys.release(key, &mut self.usage));
         std::mem::take(self).keys.into_iter().map(|key| AddressDelta { key, change: AddressChange::Removed }).collect()
     }
 }

@@ -4,7 +4,7 @@
 //! advertised before that, so that a new sender gets its full share in its first flow. Advertisements are soft state:
 //! they are repeated and they expire, so a lost one needs no request.
 
-use super::addresses::KeyBudget;
+use super::keys::{RemoteKeys, Usage};
 use super::message::Body;
 use super::nodes::Nodes;
 use crate::network::{AddressChange, AddressDelta, Capacity};
@@ -115,7 +115,7 @@ impl LocalCapacities {
 pub(super) struct RemoteCapacities {
     /// Each figure with the time of its latest advertisement.
     figures: BTreeMap<Arc<str>, (Capacity, Time)>,
-    budget: KeyBudget,
+    usage: Usage,
 }
 
 impl RemoteCapacities {
@@ -123,14 +123,23 @@ impl RemoteCapacities {
         self.figures.get(key).is_some_and(|(capacity, _)| capacity.senders > 0)
     }
 
-    pub(super) fn update(&mut self, is_full: bool, entries: &[(&str, Capacity)], now: Time) -> Vec<AddressDelta> {
+    pub(super) fn update(
+        &mut self,
+        is_full: bool,
+        entries: &[(&str, Capacity)],
+        keys: &mut RemoteKeys,
+        now: Time,
+    ) -> Vec<AddressDelta> {
         let mut deltas = Vec::new();
-        for &(key, capacity) in entries {
-            let old = self.figures.remove_entry(key).inspect(|_| self.budget.release(key));
-            let (key, old) = old.map_or_else(|| (key.into(), Capacity::default()), |(key, (old, _))| (key, old));
-            let mut new = Capacity::default();
-            if capacity != new && self.budget.reserve(&key) {
-                new = capacity;
+        for &(key, new) in entries {
+            let old = self.figures.remove_entry(key).map(|(key, (old, _))| (key, old));
+            let Some((key, old)) = old.or_else(|| Some((keys.acquire(key, &mut self.usage)?, Capacity::default())))
+            else {
+                continue;
+            };
+            if new == Capacity::default() {
+                keys.release(&key, &mut self.usage);
+            } else {
                 self.figures.insert(key.clone(), (new, now));
             }
             if new != old {
@@ -138,25 +147,25 @@ impl RemoteCapacities {
             }
         }
         if is_full {
-            deltas.extend(self.withdraw(|at| at < now));
+            deltas.extend(self.withdraw(keys, |at| at < now));
         }
         deltas
     }
 
-    pub(super) fn expire(&mut self, now: Time) -> Vec<AddressDelta> {
-        self.withdraw(|at| now.since(at) > MAX_AGE)
+    pub(super) fn expire(&mut self, keys: &mut RemoteKeys, now: Time) -> Vec<AddressDelta> {
+        self.withdraw(keys, |at| now.since(at) > MAX_AGE)
     }
 
-    pub(super) fn clear(&mut self) -> Vec<AddressDelta> {
-        self.withdraw(|_| true)
+    pub(super) fn clear(&mut self, keys: &mut RemoteKeys) -> Vec<AddressDelta> {
+        self.withdraw(keys, |_| true)
     }
 
-    fn withdraw(&mut self, is_stale: impl Fn(Time) -> bool) -> Vec<AddressDelta> {
+    fn withdraw(&mut self, keys: &mut RemoteKeys, is_stale: impl Fn(Time) -> bool) -> Vec<AddressDelta> {
         let mut deltas = Vec::new();
         self.figures.retain(|key, (_, at)| {
             let is_stale = is_stale(*at);
             if is_stale {
-                self.budget.release(key);
+                keys.release(key, &mut self.usage);
                 deltas.push(AddressDelta { key: key.clone(), change: AddressChange::Capacity(Capacity::default()) });
             }
             !is_stale

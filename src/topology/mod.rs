@@ -12,6 +12,7 @@
 
 mod addresses;
 mod capacity;
+mod keys;
 mod message;
 mod neighbors;
 mod nodes;
@@ -24,12 +25,14 @@ mod timer;
 pub(crate) use output::LogLine;
 
 use crate::log::{Level, Module};
+use crate::memory::Memory;
 use crate::network::{
     AddressChange, AddressDelta, NeighborConnection, NetworkEvent, NetworkUpdate, RouteTable, RouterIndex, ROUTERS_MAX,
 };
 use crate::time::{earliest, Time};
 use addresses::LocalAddresses;
 use capacity::{LocalCapacities, Scope};
+use keys::RemoteKeys;
 use message::{Body, Destination};
 use neighbors::{Adjacency, Neighbors};
 use nodes::Nodes;
@@ -44,6 +47,9 @@ const TICK: Duration = Duration::from_secs(1);
 
 /// Changes take effect at once. Further changes within this time are batched.
 const HOLD_DOWN: Duration = Duration::from_millis(20);
+
+/// The shortest interval between requests for address lists that did not fit into memory.
+const REFETCH_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
@@ -92,6 +98,7 @@ struct LastRun {
     advertisement: Time,
     capacity_refresh: Time,
     link_state_reply: Time,
+    refetch: Time,
 }
 
 pub(crate) struct Topology {
@@ -101,6 +108,7 @@ pub(crate) struct Topology {
     adjacencies: BTreeMap<Arc<str>, Adjacency>,
     ls_seq: u64,
     nodes: Nodes,
+    keys: RemoteKeys,
     table: Arc<RouteTable>,
     addresses: LocalAddresses,
     /// The `mobile_seq` of the latest RA.
@@ -126,7 +134,7 @@ fn first_hops(table: &RouteTable) -> impl Iterator<Item = NeighborConnection> + 
 }
 
 impl Topology {
-    pub(crate) fn new(settings: Settings, now: Time) -> Topology {
+    pub(crate) fn new(settings: Settings, memory: Arc<Memory>, now: Time) -> Topology {
         let mut topology = Topology {
             output: Output::new(settings.id.clone(), settings.instance),
             settings,
@@ -134,6 +142,7 @@ impl Topology {
             adjacencies: BTreeMap::new(),
             ls_seq: 0,
             nodes: Nodes::default(),
+            keys: RemoteKeys::new(memory),
             table: Arc::default(),
             addresses: LocalAddresses::default(),
             advertised_mobile_seq: 0,
@@ -278,6 +287,12 @@ impl Topology {
         if now.since(self.last.advertisement) >= interval || self.advertised_mobile_seq != self.addresses.seq() {
             self.advertisement_timer.request();
         }
+        if self.keys.has_room() && now.since(self.last.refetch) >= REFETCH_INTERVAL {
+            for node in self.nodes.iter().filter(|node| node.addresses.is_truncated()) {
+                self.last.refetch = now;
+                self.output.send(&Body::AddressRequest { have_seq: 0 }, Destination::Router(&node.id), node.path);
+            }
+        }
         // Broadcasts get lost while routers disagree about the paths, or do not know this router yet.
         if now.since(self.changed_at.max(self.last.link_state_reply)) <= 3 * TICK
             || now.since(self.last.capacity_refresh) >= capacity::REFRESH_INTERVAL
@@ -298,9 +313,9 @@ impl Topology {
         let max_age = self.settings.link_state_max_age;
         let mut withdrawn = Vec::new();
         for node in self.nodes.iter_mut().filter(|node| node.link_state.is_some()) {
-            withdrawn.push((node.index, node.capacities.expire(now)));
+            withdrawn.push((node.index, node.capacities.expire(&mut self.keys, now)));
             if now.since(node.refreshed_at) > max_age {
-                withdrawn.push((node.index, node.flush()));
+                withdrawn.push((node.index, node.flush(&mut self.keys)));
                 self.route_timer.request();
             } else if now.since(node.refreshed_at) > max_age * 3 / 4 {
                 // An RA was lost. Ask before giving the router up.
@@ -330,7 +345,7 @@ impl Topology {
         let mut withdrawn = Vec::new();
         for node in self.nodes.iter_mut() {
             match (node.path, &node.link_state) {
-                (None, Some(_)) => withdrawn.push((node.index, node.flush())),
+                (None, Some(_)) => withdrawn.push((node.index, node.flush(&mut self.keys))),
                 (None, None) => node.link_state_request.stop(),
                 (Some(_), None) => node.link_state_request.start(now),
                 (Some(_), Some(_)) => {}

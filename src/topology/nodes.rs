@@ -2,6 +2,7 @@
 
 use super::addresses::RemoteAddresses;
 use super::capacity::RemoteCapacities;
+use super::keys::RemoteKeys;
 use super::timer::Retry;
 use crate::network::{AddressDelta, NeighborConnection, RouterIndex, RouterSet, ROUTERS_MAX};
 use crate::time::Time;
@@ -77,13 +78,13 @@ pub(super) struct Node {
 
 impl Node {
     /// Discards the link state, addresses and capacities. Returns the changes for the shards.
-    pub(super) fn flush(&mut self) -> Vec<AddressDelta> {
+    pub(super) fn flush(&mut self, keys: &mut RemoteKeys) -> Vec<AddressDelta> {
         self.link_state = None;
         self.advertised_ls_seq = 0;
         self.link_state_request.stop();
         self.broadcasts = Broadcasts::default();
-        let mut deltas = self.addresses.clear();
-        deltas.extend(self.capacities.clear());
+        let mut deltas = self.addresses.clear(keys);
+        deltas.extend(self.capacities.clear(keys));
         deltas
     }
 

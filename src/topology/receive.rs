@@ -87,7 +87,7 @@ impl Topology {
         };
         node.retired = Some((previous, now));
         self.output.log(Module::Router, level, format!("{text} {}", sender.id));
-        let (index, deltas) = (node.index, node.flush());
+        let (index, deltas) = (node.index, node.flush(&mut self.keys));
         self.publish(index, &deltas);
         self.route_timer.request();
         true
@@ -188,14 +188,14 @@ impl Topology {
         let Some(node) = self.nodes.get_mut(id).filter(|node| node.link_state.is_some()) else { return };
         let was_truncated = node.addresses.is_truncated();
         let deltas = match body {
-            Body::AddressList { mobile_seq, exist } => node.addresses.replace(*mobile_seq, exist, now),
+            Body::AddressList { mobile_seq, exist } => node.addresses.replace(*mobile_seq, exist, &mut self.keys, now),
             Body::AddressChanges { mobile_seq, add, del } if *mobile_seq > node.broadcasts.mobile_seq => {
                 node.broadcasts.mobile_seq = *mobile_seq;
-                node.addresses.change(*mobile_seq, add, del, now)
+                node.addresses.change(*mobile_seq, add, del, &mut self.keys, now)
             }
             Body::Capacities { seq, is_full, entries } if *seq > node.broadcasts.capacity_seq => {
                 node.broadcasts.capacity_seq = *seq;
-                node.capacities.update(*is_full, entries, now)
+                node.capacities.update(*is_full, entries, &mut self.keys, now)
             }
             _ => return,
         };
@@ -203,7 +203,7 @@ impl Topology {
             self.output.log(
                 Module::RouterMa,
                 Level::Error,
-                format!("Router {id} has too many addresses; ignoring the rest"),
+                format!("Ignoring some addresses of router {id}: memoryLimit is too low for them"),
             );
         }
         let index = node.index;

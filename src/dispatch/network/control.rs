@@ -4,6 +4,7 @@ use super::{Neighbor, RouterLink};
 use crate::dispatch::{Dispatch, Notification};
 use crate::ids::{ConnectionId, DeliveryId, LinkHandle, WireDelivery};
 use crate::link::Direction;
+use crate::memory::Charge;
 use crate::network::{NeighborConnection, NetworkEvent, CONTROL_MESSAGE_BYTES_MAX};
 use crate::outcome::{Fault, State};
 use crate::payload::Payload;
@@ -16,6 +17,9 @@ pub(super) const CREDIT: u32 = 250;
 /// A neighbor that leaves more than this unread is disconnected.
 const QUEUED_BYTES_MAX: usize = 2 * CONTROL_MESSAGE_BYTES_MAX;
 
+/// A neighbor's messages may take this much even when memory is short, so that its HELLOs get through.
+const GUARANTEED_BYTES: usize = 256 * 1024;
+
 #[derive(Default)]
 pub(super) struct Control {
     incoming: Option<RouterLink>,
@@ -24,6 +28,12 @@ pub(super) struct Control {
     pub attached: u8,
     /// The message that is arriving.
     partial: Vec<u8>,
+    /// There was no memory for the message that is arriving. The protocol recovers from its loss.
+    is_discarding: bool,
+    /// The sizes of the messages that wait for the routing protocol.
+    unprocessed: VecDeque<usize>,
+    /// For `partial` and `unprocessed`.
+    charge: Option<Charge>,
     queue: VecDeque<Arc<[u8]>>,
     queued_bytes: usize,
 }
@@ -71,20 +81,43 @@ impl Dispatch {
                 &Fault::connection("amqp:resource-limit-exceeded", "a control message is too large"),
             );
         }
-        payload.ranges().iter().for_each(|range| control.partial.extend_from_slice(range.as_slice()));
+        let memory = &engine.settings().memory;
+        let charge = control.charge.get_or_insert_with(|| Charge::new(memory.clone()));
+        let allowed = GUARANTEED_BYTES + if memory.is_full() { 0 } else { memory.limit() / 4 };
+        control.is_discarding |= charge.bytes() + payload.len() > allowed;
+        if !control.is_discarding {
+            charge.add(payload.len());
+            payload.ranges().iter().for_each(|range| control.partial.extend_from_slice(range.as_slice()));
+        }
         let Some(link) = control.incoming.filter(|_| !more) else { return };
         engine.dispose_incoming(wire, Some(State::ACCEPTED), true);
+        if control.is_discarding {
+            self.warn(id, format_args!("Ignoring a control message: memoryLimit is too low for it"), self.router.now());
+            return self.abort_control(id);
+        }
         let message = std::mem::take(&mut control.partial);
+        control.unprocessed.push_back(message.len());
         self.router.count_on_link(link.token, |counters| counters.arrived(true));
         let connection = NeighborConnection { shard: self.shard, id };
         self.notify(Notification::Network(NetworkEvent::Control { connection, message }));
     }
 
     pub(super) fn abort_control(&mut self, id: ConnectionId) {
-        if let Some(neighbor) = self.neighbor(id) {
-            neighbor.control.partial = Vec::new();
+        if let Some(Neighbor { control: Control { partial, is_discarding, charge: Some(charge), .. }, .. }) =
+            self.neighbor(id)
+        {
+            charge.remove(std::mem::take(partial).len());
+            *is_discarding = false;
         }
         self.grant_control(id, 1);
+    }
+
+    /// Returns the memory and credit of messages that the routing protocol has processed.
+    pub(super) fn control_processed(&mut self, id: ConnectionId, count: u32) {
+        if let Some(Neighbor { control: Control { unprocessed, charge: Some(charge), .. }, .. }) = self.neighbor(id) {
+            charge.remove((0..count).filter_map(|_| unprocessed.pop_front()).sum());
+        }
+        self.grant_control(id, count);
     }
 
     pub(super) fn grant_control(&mut self, id: ConnectionId, count: u32) {

@@ -97,7 +97,7 @@ impl Dispatch {
                 }
             }
             NetworkUpdate::Send { connection, message } => self.send_control(connection.id, message),
-            NetworkUpdate::Credit { connection, count } => self.grant_control(connection.id, count),
+            NetworkUpdate::Credit { connection, count } => self.control_processed(connection.id, count),
             NetworkUpdate::Close { connection, condition, description } => {
                 self.refuse_router(connection.id, &Fault::connection(condition, description));
             }

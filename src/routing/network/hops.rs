@@ -65,6 +65,8 @@ pub(in crate::routing) struct Remote {
     escaped: Option<Box<str>>,
 }
 
+const _: () = assert!(size_of::<Address>() + size_of::<Remote>() < crate::network::REMOTE_ADDRESS_BYTES);
+
 impl Address {
     #[inline]
     pub(super) fn hops(&self) -> &[Hop] {

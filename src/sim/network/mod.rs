@@ -18,6 +18,7 @@ use super::random::Random;
 use crate::dispatch::Profile;
 use crate::engine;
 use crate::link::{Mode, Role};
+use crate::memory::Memory;
 use crate::routing::{AddressAttributes, AddressMatch, AddressRule, RouterSettings, Treatment};
 use crate::time::Time;
 use node::Node;
@@ -102,7 +103,7 @@ impl Network {
         let settings = RouterSettings {
             router_id: format!("R{number}"),
             seed: self.random.next(),
-            memory: Default::default(),
+            memory: Memory::new(self.settings.memory.limit(), usize::MAX).shared_by(shards.into()).into(),
             ..self.settings.clone()
         };
         let mode = if self.edges.contains(&number) { Mode::Edge } else { Mode::Interior };
@@ -148,6 +149,21 @@ impl Network {
     /// Returns the version of a router's route table, which changes whenever a neighbor is lost.
     pub fn route_version(&self, router: usize) -> u64 {
         self.nodes[router].routes().version
+    }
+
+    /// Returns the bytes that count against a router's memory limit.
+    pub fn memory_used(&self, router: usize) -> usize {
+        self.nodes[router].memory_used()
+    }
+
+    /// Returns the number of mobile addresses that a router knows.
+    pub fn address_count(&self, router: usize) -> usize {
+        self.nodes[router].remains()[1]
+    }
+
+    /// Returns the number of links that are attached to a router.
+    pub fn link_count(&self, router: usize) -> usize {
+        self.nodes[router].link_count()
     }
 
     /// Calls `observer` with `true` before and `false` after each call that gives a shard input or work.

@@ -100,7 +100,7 @@ impl Node {
                 timeout: None,
             }
         };
-        let topology = Topology::new(Settings::new(&settings.router_id, now.0), now);
+        let topology = Topology::new(Settings::new(&settings.router_id, now.0), settings.memory.clone(), now);
         Node {
             shards: (0..shards).map(shard).collect(),
             settings,
@@ -128,6 +128,14 @@ impl Node {
     /// Returns the number of the router that an edge's active uplink leads to.
     pub fn uplink(&self) -> Option<usize> {
         self.shards[0].dispatch.uplink_container()?.strip_prefix('R')?.parse().ok()
+    }
+
+    pub fn link_count(&self) -> usize {
+        self.shards.iter().map(|shard| shard.dispatch.router().peer_links_len()).sum()
+    }
+
+    pub fn memory_used(&self) -> usize {
+        self.settings.memory.used()
     }
 
     pub fn routes(&self) -> &RouteTable {
@@ -264,10 +272,14 @@ impl Node {
     pub fn remains(&self) -> [usize; 3] {
         let routers = self.shards.iter().map(|shard| shard.dispatch.router());
         routers.fold([0; 3], |[deliveries, addresses, links], router| {
-            // An edge keeps its links to service addresses, which contain a dollar sign.
+            // An edge keeps its links to service addresses.
             let mobile = router
                 .address_views()
-                .filter(|(_, address)| address.key().starts_with('M') && !address.key().contains('$'))
+                .filter(|(_, address)| {
+                    address.key().starts_with('M')
+                        && !address.key().contains("$qd.")
+                        && !address.key().ends_with("$management")
+                })
                 .count();
             [
                 deliveries + router.deliveries_len(),
