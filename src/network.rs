@@ -209,6 +209,14 @@ impl NetworkUpdate {
     }
 }
 
+/// An edge router, as its downlink names it.
+#[derive(Clone, Debug)]
+pub(crate) struct EdgeIdentity {
+    pub id: Arc<str>,
+    /// The same on all connections of one Ringway process. qdrouterd sends none.
+    pub instance: Option<u64>,
+}
+
 /// Names a link that a Ringway edge attaches for an address. The name tells the interior the edge's key for it.
 pub(crate) fn edge_link_name(serial: u64, key: &str) -> String {
     format!("edge.{serial}/{key}")

@@ -106,7 +106,7 @@ impl Management {
             Notification::DuplicateEdge { connection, edge_id } => self.reporter.borrow_mut().log().write(
                 crate::log::Module::Router,
                 crate::log::Level::Warning,
-                format_args!("[C{connection}] Duplicate edge id {edge_id:?}: replies may reach the wrong edge"),
+                format_args!("[C{connection}] Duplicate edge id {edge_id:?} at another interior router: replies may reach the wrong edge"),
             ),
             Notification::RouterRefused { connection, reason } => {
                 self.services.refusals.log(self.reporter.borrow_mut().log(), connection, reason)

@@ -120,6 +120,7 @@ impl EnvelopeReader {
         let phase = found.to.and(integer(found.phase)).filter(|phase| matches!(*phase, 0..=9 | FALLBACK_PHASE));
         self.envelope =
             Envelope { phase, is_stream: integer(found.stream).is_some_and(|flag| flag > 0), ..Envelope::default() };
+        self.envelope.is_from_router = matches!(trust, Trust::Edge | Trust::Path);
         if trust != Trust::Path {
             self.envelope.is_presettled = is_presettled && trust == Trust::Edge;
             return;

@@ -32,7 +32,7 @@ pub(crate) enum Notification {
     Message(Box<super::CapturedMessage>),
     /// An event for the connector with this entity number.
     Connector(u64, super::ConnectorEvent),
-    /// The edge on connection `[Cn]` has the id of one that is already connected.
+    /// The edge on connection `[Cn]` has the id of one at another interior router.
     DuplicateEdge {
         connection: u64,
         edge_id: String,

@@ -1,6 +1,6 @@
 //! Inter-shard messages about one edge connection. The shard that has the connection is its home.
 
-use crate::network::{AddressDelta, Capacity};
+use crate::network::{AddressDelta, Capacity, EdgeIdentity};
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
@@ -11,11 +11,18 @@ pub(crate) enum EdgeRouting {
         link_capacity: u32,
     },
     DownlinkAttached {
-        edge_id: Arc<str>,
+        edge: EdgeIdentity,
         link_capacity: u32,
         is_ringway: bool,
     },
     Closed,
+    /// On an interior router, from the home to the owner of the edge's id: report it if another interior has it too.
+    CheckId(Arc<str>),
+    /// On an interior router, from the owner of the edge's id to the home: close the connection.
+    Refuse {
+        condition: &'static str,
+        reason: String,
+    },
     /// On an interior router, from an address's owner to the home: the edge's window.
     Tracking {
         key: Arc<str>,

@@ -144,7 +144,8 @@ impl Router {
             return Err(settle::rejected("amqp:invalid-field", "the message names no address"));
         };
         let name = self.phased(name, crate::link::Direction::Incoming, envelope.phase);
-        if envelope.path.is_none() && is_subscriber_address(name) || to.is_some_and(|to| is_control_address(to, name)) {
+        if !envelope.is_from_router && is_subscriber_address(name) || to.is_some_and(|to| is_control_address(to, name))
+        {
             return Err(settle::rejected("amqp:unauthorized-access", "only routers use this address"));
         }
         if self.mode() == crate::link::Mode::Edge && envelope.path.is_none() {

@@ -36,7 +36,7 @@ impl Router {
         let Some(capacity) = self.connections.link_capacity(attach.port.connection) else {
             return Err(Fault::link("amqp:internal-error", "the link's connection is unknown"));
         };
-        let (address, dynamic_address) = self.terminus_address(attach.direction, attach.terminus, binding.phase)?;
+        let (address, dynamic_address) = self.terminus_address(&attach, binding.phase)?;
         let subscribes = self.is_subscription(attach.direction, attach.terminus);
         // The subscriber's address is its own; it goes by the common one.
         let dynamic_address = dynamic_address.filter(|_| !subscribes);
@@ -128,8 +128,7 @@ impl Router {
     /// dynamic one.
     fn terminus_address(
         &mut self,
-        direction: Direction,
-        terminus: &Terminus,
+        &Attach { port, direction, terminus, .. }: &Attach<'_>,
         phase: Option<u8>,
     ) -> Result<(Option<AddressId>, Option<String>), Fault> {
         let (text, dynamic) = match terminus {
@@ -156,6 +155,9 @@ impl Router {
             (Direction::Incoming, None) => Ok((None, None)),
             (Direction::Outgoing, None) => {
                 Err(Fault::link("qd:no-route-to-dest", "no route to the destination node: it has no address"))
+            }
+            (_, Some(name)) if is_subscriber_address(name) && self.is_ringway_edge(port.connection) => {
+                Ok((self.subscriber_address(name), None))
             }
             (_, Some(name))
                 if is_subscriber_address(name) || text.is_some_and(|text| is_control_address(text, name)) =>

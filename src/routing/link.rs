@@ -123,7 +123,8 @@ impl Sender {
 
     #[inline]
     pub(super) fn envelope(&self) -> &Envelope {
-        const NONE: Envelope = Envelope { path: None, phase: None, is_presettled: false, is_stream: false };
+        const NONE: Envelope =
+            Envelope { path: None, phase: None, is_presettled: false, is_stream: false, is_from_router: false };
         self.envelope.as_deref().unwrap_or(&NONE)
     }
 

@@ -70,7 +70,7 @@ pub use multicast::STEPS_A_COPY;
 pub(crate) use name::FALLBACK_PHASE;
 pub use name::{normalise, owner, owner_of};
 pub(crate) use name::{parse as parse_address, Class, Name, EVENTS_ADDRESS};
-pub(crate) use network::{Envelope, Label, NeighborInfo, Path, Subscription, Tracking};
+pub(crate) use network::{is_subscriber_address, Envelope, Label, NeighborInfo, Path, Subscription, Tracking};
 pub use own::own_handle;
 pub use rate::Rate;
 pub use router::{Arrival, Attach, Attached, Router};

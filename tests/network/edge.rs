@@ -8,6 +8,7 @@ use crate::support::router::{free_port, Router, PLAIN, QUIET};
 use ringway::engine::{Source, Target};
 use ringway::outcome::StateKind::{Accepted, Released};
 use ringway::wire::Symbols;
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
 fn check_pairing(edge: Program, interior: Program) {
@@ -176,13 +177,59 @@ fn tracking_reports_consumers_elsewhere() {
 }
 
 #[test]
-fn a_duplicate_edge_id_is_logged() {
-    let (interior, mut clients) = (Node::interior(Ringway(3), "A", &[]), Clients::default());
-    for _ in 0..2 {
-        let (downlink, _) = play_edge(&mut clients, interior.edge_port, "E");
-        clients.until("the downlink is attached", |clients| clients[downlink].is_attached);
+fn a_second_edge_with_the_same_id_is_refused_until_the_first_is_gone() {
+    let interior = Node::interior(Ringway(3), "A", &[]);
+    let mut first = Node::edge(Ringway(2), "E", &[&interior]);
+    eventually("the first has its downlink", || !interior.find("router.address", "name", "HE").is_null());
+    let second = Node::edge(Ringway(1), "E", &[&interior]);
+    [&interior, &second].into_iter().for_each(|node| node.wait_for_log("duplicate edge id"));
+    let mut clients = Clients::default();
+    let (downlink, _) = play_edge(&mut clients, interior.edge_port, "E");
+    clients.until("a qdrouterd is refused too", |clients| clients[downlink].is_ended);
+
+    let [kept, taken_over] = [&first, &second].map(|edge| clients.receiver(edge.port, None, 10));
+    let sender = clients.sender(interior.port, None);
+    clients.queue(sender, clients[kept].address.clone().as_deref(), 100);
+    clients.flush(sender);
+    assert_eq!(clients[kept].received.len(), 100);
+    assert!(!first.log().contains("to interior lost"));
+    first.kill();
+    clients.probe(sender, clients[taken_over].address.clone().as_deref(), |clients| {
+        !clients[taken_over].received.is_empty()
+    });
+}
+
+/// Relays the next connection to `port`. Returns both sockets, which stay open until they are dropped.
+fn relay(listener: &TcpListener, port: u16) -> [TcpStream; 2] {
+    let ends = [listener.accept().unwrap().0, TcpStream::connect(("127.0.0.1", port)).unwrap()];
+    for direction in [[0, 1], [1, 0]] {
+        let [mut from, mut to] = direction.map(|end| ends[end].try_clone().unwrap());
+        std::thread::spawn(move || std::io::copy(&mut from, &mut to));
     }
-    interior.wait_for_log("Duplicate edge id \"E\"");
+    ends
+}
+
+#[test]
+fn a_reconnecting_edge_replaces_its_half_open_connection() {
+    let (interior, listener) = (Node::interior(Ringway(3), "A", &[]), TcpListener::bind("127.0.0.1:0").unwrap());
+    let edge = Node::start(Ringway(1), "edge", "E", &connector(listener.local_addr().unwrap().port(), "edge"));
+    let [near, _half_open] = relay(&listener, interior.edge_port);
+    eventually("the edge has its downlink", || !interior.find("router.address", "name", "HE").is_null());
+    near.shutdown(Shutdown::Both).unwrap();
+    let _second = relay(&listener, interior.edge_port);
+    interior.wait_for_log("has moved to another connection");
+    check_all_traffic(&interior, &[&edge]);
+    assert!(!interior.log().contains("duplicate"));
+}
+
+#[test]
+#[ignore = "run by tests/long"]
+fn a_duplicate_edge_id_at_another_interior_is_logged() {
+    let a = Node::interior(Ringway(2), "A", &[]);
+    let b = Node::interior(Ringway(3), "B", &[&a]);
+    let _edges = [("unique", &a), ("E", &a), ("E", &b)].map(|(id, interior)| Node::edge(Ringway(1), id, &[interior]));
+    [&a, &b].into_iter().for_each(|node| node.wait_for_log("Duplicate edge id \"E\""));
+    assert_eq!(a.log().matches("Duplicate edge id").count(), 1);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Forwarding, balancing and credit across routers, in virtual time.
 
+use ringway::memory::Memory;
 use ringway::outcome::StateKind;
 use ringway::routing::{AddressAttributes, AddressMatch, AddressRule, Marks};
 use ringway::sim::network::{self, Network, Receiver, Sender};
@@ -202,6 +203,79 @@ fn waiting_messages_take_the_other_path_when_a_connection_fails() {
 }
 
 #[test]
+fn a_multicast_sender_learns_which_messages_a_failed_connection_lost() {
+    for failed in [[0, 1], [1, 2]] {
+        let mut network = line(&[2, 1, 2], 1);
+        network.connect([0, 2], 5);
+        let subscriber = receive(&mut network, 2, slow("multicast", 5, 20));
+        let sender = network.add_sender(0, Sender::new("multicast", 200));
+        network.advance(SECOND);
+        network.disconnect(failed);
+        network.advance(10 * SECOND);
+        let (receipts, outcomes) = (&network.clients[subscriber].receipts, &network.clients[sender].outcomes);
+        for (sequence, outcome) in outcomes.iter().enumerate() {
+            let copies = receipts.iter().filter(|receipt| receipt.sequence == sequence).count();
+            use StateKind::{Accepted, Modified, Released};
+            let is_truthful =
+                matches!((outcome, copies), (Some(Accepted), 1) | (Some(Released), 0) | (Some(Modified), 0 | 1));
+            assert!(is_truthful, "message {sequence}: {outcome:?} with {copies} copies");
+        }
+        assert!(outcomes.contains(&Some(StateKind::Modified)) && outcomes[199] == Some(StateKind::Accepted));
+    }
+}
+
+#[test]
+fn remote_addresses_count_against_the_memory_limit() {
+    const LIMIT: usize = 16 << 20;
+    let mut network = line(&[1, 1], 1);
+    network.settings.memory = Memory::new(LIMIT, usize::MAX).into();
+    let small = network.add_router(2);
+    network.connect([small, 1], 1);
+    network.advance(2 * SECOND);
+    let idle = network.memory_used(small);
+    let consumers: Vec<_> =
+        (0..500).map(|number| network.add_receiver(0, Receiver::new(&format!("{number:02000}"), 1))).collect();
+    network.advance(2 * SECOND);
+    assert_eq!(network.address_count(1), 500);
+    assert!((100..300).contains(&network.address_count(small)), "{}", network.address_count(small));
+    assert!((LIMIT / 8..LIMIT / 4).contains(&(network.memory_used(small) - idle)));
+
+    // Another router's addresses still fit.
+    let (known, other) = (network.address_count(small), receive(&mut network, 1, Receiver::new(&"x".repeat(2000), 1)));
+    assert_eq!(network.address_count(small), known + 1);
+    network.clients[other].disconnect();
+
+    // The ignored addresses are fetched once there is room.
+    consumers[..450].iter().for_each(|client| network.clients[*client].disconnect());
+    network.advance(15 * SECOND);
+    assert_eq!(network.address_count(small), 50);
+    network.disconnect([0, 1]);
+    network.advance(15 * SECOND);
+    assert!(network.memory_used(small) <= idle + (128 << 10), "{} after {idle}", network.memory_used(small));
+}
+
+#[test]
+fn idle_streaming_links_are_closed() {
+    let mut network = line(&[1, 2], 1);
+    let consumer = receive(&mut network, 1, Receiver::new("work", 100));
+    let mut burst = |streams: usize| {
+        let goal = received(&network, consumer) + streams;
+        let stream = Sender { sizes: vec![1 << 20], ..Sender::new("work", 1) };
+        let senders: Vec<_> = (0..streams).map(|_| network.add_sender(0, stream.clone())).collect();
+        expect(&mut network, consumer, goal, 5);
+        senders.into_iter().for_each(|client| network.clients[client].disconnect());
+        [1, 21].map(|seconds| {
+            network.advance(seconds * SECOND);
+            network.link_count(1)
+        })
+    };
+    let [_, idle] = burst(1);
+    for [busy, later] in [burst(8), burst(8)] {
+        assert!(busy > idle && later == idle, "{idle} links, then {busy}, then {later}");
+    }
+}
+
+#[test]
 fn a_stream_does_not_overtake_a_partly_sent_message() {
     let mut network = Network::new(0);
     (network.engine.max_frame_size, network.engine.max_session_frames) = (2048, Some(4));
@@ -227,12 +301,60 @@ fn a_higher_priority_passes_a_congested_link() {
     assert!(received(&network, bulk) < 150);
 }
 
-#[test]
-fn alerts_count_remote_deliveries_and_reach_remote_subscribers() {
+fn alerting_network() -> Network {
     let mut network = Network::new(0);
     let attributes = AddressAttributes { alert_count: Some(Marks { up: 10, down: 2 }), ..Default::default() };
     network.settings.rules.insert(AddressRule { matches: AddressMatch::Prefix("work".into()), attributes }).unwrap();
+    network.checks_invariants = true;
     network.line(&[2, 1, 3], 1);
+    network
+}
+
+fn add_edge(network: &mut Network, shards: u16, interiors: &[usize]) -> usize {
+    let edge = network.add_edge_router(shards);
+    for interior in interiors {
+        network.connect([edge, *interior], 1);
+        network.advance(SECOND);
+    }
+    edge
+}
+
+/// Takes the depth of `work` on a router above its threshold and back.
+fn raise_and_clear_alert(network: &mut Network, router: usize) {
+    let clients =
+        [receive(network, router, never_settling("work", 100)), network.add_sender(router, Sender::new("work", 10))];
+    expect(network, clients[0], 10, 1);
+    clients.into_iter().for_each(|client| network.clients[client].disconnect());
+    network.advance(SECOND);
+}
+
+#[test]
+fn alerts_cross_edge_connections_and_survive_a_failover() {
+    for (publisher, address) in [(0, "_topo/0/R0/$events.threshold"), (5, "_edge/R5/$events.threshold")] {
+        let mut network = alerting_network();
+        let routers = [0, 2, add_edge(&mut network, 2, &[0, 1]), add_edge(&mut network, 1, &[2])];
+        let subscribe =
+            |network: &mut Network| routers.map(|router| receive(network, router, Receiver::new(address, 10)));
+        let early = subscribe(&mut network);
+        add_edge(&mut network, 3, &[0, 2]);
+        let late = subscribe(&mut network);
+        raise_and_clear_alert(&mut network, publisher);
+        [3, 5].into_iter().for_each(|edge| network.disconnect([edge, 0]));
+        raise_and_clear_alert(&mut network, publisher);
+        for client in early.into_iter().chain(late) {
+            let texts = network.clients[client].events.iter().map(|event| String::from_utf8_lossy(event));
+            let rises: Vec<bool> = texts.map(|text| text.contains("increasing")).collect();
+            assert_eq!(rises, [true, false, true, false], "client {client} of {address}");
+            network.clients[client].disconnect();
+        }
+        network.advance(15 * SECOND);
+        assert_eq!([0, 1, 2, 3, 4, 5].map(|router| network.address_count(router)), [0; 6]);
+    }
+}
+
+#[test]
+fn alerts_count_remote_deliveries_and_reach_remote_subscribers() {
+    let mut network = alerting_network();
     let events = Receiver::new("_topo/0/R0/$events.threshold", 10);
     let [local, early] = [0, 2].map(|router| receive(&mut network, router, events.clone()));
     let consumer = receive(&mut network, 1, never_settling("work", 100));
@@ -254,16 +376,20 @@ fn alerts_count_remote_deliveries_and_reach_remote_subscribers() {
 #[test]
 fn clients_cannot_use_control_addresses() {
     let mut network = line(&[2, 1], 1);
-    for address in [
+    let edge = add_edge(&mut network, 2, &[0]);
+    let addresses = [
         "amqp:/_local/qdhello",
         "_topo/0/all/qdrouter",
         "_topo/0/R0/qdrouter",
         "_topo/0/R1/qdrouter.ma",
         "_$events/R1/x",
-    ] {
-        let refused =
-            [network.add_sender(0, Sender::new(address, 1)), network.add_receiver(0, Receiver::new(address, 1))];
-        let anonymous = network.add_sender(0, Sender { is_anonymous: true, ..Sender::new(address, 1) });
+    ];
+    for (router, address) in addresses.into_iter().flat_map(|address| [(0, address), (edge, address)]) {
+        let refused = [
+            network.add_sender(router, Sender::new(address, 1)),
+            network.add_receiver(router, Receiver::new(address, 1)),
+        ];
+        let anonymous = network.add_sender(router, Sender { is_anonymous: true, ..Sender::new(address, 1) });
         network.advance(SECOND);
         for client in refused {
             assert_eq!(network.clients[client].error.as_deref(), Some("amqp:unauthorized-access"), "{address}");

@@ -87,13 +87,7 @@ impl Dispatch {
             }
             NetworkUpdate::RemoteAddresses { router, deltas } => {
                 for delta in deltas.iter() {
-                    match self.router.remote_address_changed(router, &delta.key, delta.change, now) {
-                        Some(Subscription::Started(link)) if !self.publisher.is_full() => {
-                            self.publisher.joined(link, link)
-                        }
-                        Some(Subscription::Ended(link)) => self.link_gone(link, true, now),
-                        _ => {}
-                    }
+                    self.router.remote_address_changed(router, &delta.key, delta.change, now);
                 }
             }
             NetworkUpdate::Send { connection, message } => self.send_control(connection.id, message),
@@ -115,6 +109,7 @@ impl Dispatch {
     #[cold]
     pub(super) fn report_addresses(&mut self, now: Time) {
         let deltas = self.router.take_address_deltas(now);
+        self.update_subscriptions(now);
         self.send_tracking(now);
         match (self.router.mode(), self.router.uplink()) {
             _ if deltas.is_empty() => {}
@@ -123,6 +118,17 @@ impl Dispatch {
                 self.post_edge(uplink.shard, uplink.id, crate::mesh::EdgeRouting::LocalAddresses(deltas), now)
             }
             (_, None) => {}
+        }
+    }
+
+    /// Passes the changes among remote subscribers to the publisher of threshold events.
+    fn update_subscriptions(&mut self, now: Time) {
+        for change in self.router.take_subscriptions() {
+            match change {
+                Subscription::Started(_) if self.publisher.is_full() => {}
+                Subscription::Started(link) => self.publisher.joined(link, link),
+                Subscription::Ended(link) => self.link_gone(link, true, now),
+            }
         }
     }
 

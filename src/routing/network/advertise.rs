@@ -97,6 +97,9 @@ impl Router {
     /// Withdraws an address that was removed.
     pub(in crate::routing) fn withdraw(&mut self, id: AddressId, address: &mut Address) {
         self.network.active.remove(&id);
+        if super::is_subscriber_address(address.name()) {
+            self.network.subscriptions.addresses.remove(&address.rest);
+        }
         self.network.hops -= address.hops().len();
         self.network.advertiser.report(address, Advertised::default());
     }
@@ -118,6 +121,7 @@ impl Router {
         self.begin(now);
         self.expire_anonymous_senders(now);
         for id in std::mem::take(&mut self.network.advertiser.due) {
+            self.review_subscription(id);
             let is_served = self.own_consumers(id) > 0;
             let Some(address) = self.addresses.get_mut(id) else { continue };
             let mut current =

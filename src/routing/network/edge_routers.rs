@@ -14,7 +14,7 @@ use super::NeighborInfo;
 use crate::ids::{AddressId, ConnectionId, DeliveryId, LinkId, Port, SessionNumber};
 use crate::limits::CONSUMER_WINDOW_MAX;
 use crate::link::SenderSettleMode;
-use crate::network::{edge_link_key, Capacity, NeighborConnection};
+use crate::network::{edge_link_key, Capacity, EdgeIdentity, NeighborConnection};
 use crate::routing::address::Address;
 use crate::routing::delivery::{By, Slot, COMPLETE, NO_LINK, SENDING};
 use crate::routing::link::{Consumer, End, Link};
@@ -75,11 +75,19 @@ pub(crate) struct Tracking {
     pub window: u32,
 }
 
+struct Downlink {
+    neighbor: NeighborInfo,
+    home: NeighborConnection,
+    edge: EdgeIdentity,
+}
+
 /// One shard's view of the edge connections.
 #[derive(Default)]
 pub(super) struct EdgeRouters {
     /// With the downlink, once there is one. An ordinary client of an edge listener has none.
-    connections: BTreeMap<ConnectionId, Option<NeighborInfo>>,
+    connections: BTreeMap<ConnectionId, Option<Downlink>>,
+    /// The connections with a downlink by edge id, oldest first. If there are several, all but one are closing.
+    by_id: BTreeMap<Arc<str>, SmallVec<[ConnectionId; 1]>>,
     tracking: Vec<Tracking>,
 }
 
@@ -118,13 +126,45 @@ impl Router {
     }
 
     pub(crate) fn edge_router_closed(&mut self, connection: ConnectionId) {
-        self.network.edge_routers.connections.remove(&connection);
+        let EdgeRouters { connections, by_id, .. } = &mut self.network.edge_routers;
+        let Some(Some(Downlink { edge, .. })) = connections.remove(&connection) else { return };
+        let mut others = by_id.remove(&edge.id).unwrap_or_default();
+        others.retain(|other| *other != connection);
+        by_id.extend((!others.is_empty()).then_some((edge.id, others)));
     }
 
-    /// Whether an edge with this id has a downlink here. Only the shard that owns the id knows.
-    pub(crate) fn has_downlink(&self, edge_id: &str) -> bool {
+    fn downlink(&self, connection: ConnectionId) -> Option<&Downlink> {
+        self.network.edge_routers.connections.get(&connection)?.as_ref()
+    }
+
+    pub(in crate::routing) fn is_ringway_edge(&self, connection: ConnectionId) -> bool {
+        self.downlink(connection).is_some_and(|downlink| downlink.neighbor.is_ringway)
+    }
+
+    /// Returns the connection and instance of the edge that has this id. Only the shard that owns the id answers.
+    pub(crate) fn edge_id_holder(&self, edge_id: &str) -> Option<(NeighborConnection, Option<u64>)> {
+        let connections =
+            self.network.edge_routers.by_id.get(edge_id).filter(|_| self.temporary_names.owns(edge_id))?;
+        self.downlink(*connections.last()?).map(|downlink| (downlink.home, downlink.edge.instance))
+    }
+
+    /// Whether another interior router announces an edge with this id. Only the shard that owns the id knows.
+    pub(crate) fn is_edge_elsewhere(&self, edge_id: &str) -> bool {
         let address = self.table.find(Name::new(Class::EdgeRouter, edge_id)).and_then(|id| self.addresses.get(id));
-        address.is_some_and(|address| address.local_consumers() > 0)
+        address.is_some_and(|address| !address.remote_routers().is_empty())
+    }
+
+    /// Tells a Ringway edge that an address has a consumer, unless the edge already tracks the address.
+    pub(super) fn invite_edge(&mut self, edge_id: &str, id: AddressId) -> Option<()> {
+        let address = self.addresses.get(id)?;
+        for connection in self.network.edge_routers.by_id.get(edge_id)?.clone() {
+            let is_tracked = address.edge_links.as_ref().is_some_and(|links| links.producers.contains_key(&connection));
+            if !is_tracked && self.is_ringway_edge(connection) {
+                let key = address.name().key().into();
+                self.network.edge_routers.tracking.push(Tracking { connection, key, window: 1 });
+            }
+        }
+        Some(())
     }
 
     /// Registers an edge's downlink, which carries everything under `_edge/<edge_id>/`. It ends with `neighbor_down`.
@@ -133,13 +173,16 @@ impl Router {
         connection: ConnectionId,
         home: NeighborConnection,
         downlink: NeighborInfo,
-        edge_id: &str,
+        edge: EdgeIdentity,
         now: Time,
     ) {
         self.begin(now);
         self.connection_opened(downlink.proxy, downlink.link_capacity);
         self.network.neighbors.insert(home, downlink);
-        self.network.edge_routers.connections.insert(connection, Some(downlink));
+        let edge_id = &edge.id.clone();
+        self.network.edge_routers.by_id.entry(edge.id.clone()).or_default().push(connection);
+        self.network.edge_routers.connections.insert(connection, Some(Downlink { neighbor: downlink, home, edge }));
+        self.review_subscriptions_to(edge_id);
         if self.temporary_names.owns(edge_id) {
             self.attach_summary(Name::new(Class::EdgeRouter, edge_id), connection, downlink);
         }
@@ -166,7 +209,8 @@ impl Router {
             return self.prepare_multicast(link_id);
         }
         let link = self.links.get_mut(link_id)?;
-        let (port, downlink) = (link.port, *self.network.edge_routers.connections.get(&link.port.connection)?);
+        let (port, downlink) = (link.port, self.network.edge_routers.connections.get(&link.port.connection)?);
+        let downlink = downlink.as_ref().map(|downlink| downlink.neighbor);
         let Some(id) = link.address else { return downlink.map(|_| self.set_charging(link_id, Charging::AtOnce)) };
         let address = self.addresses.get_mut(id)?;
         let (class, key) = (address.class, address.name().key());

@@ -21,8 +21,7 @@ pub(super) use advertise::Advertised;
 pub(crate) use edge_routers::Tracking;
 pub(super) use edge_routers::{EdgeConsumer, EdgeLinks};
 pub(super) use hops::Remote;
-pub(super) use subscriptions::is_subscriber_address;
-pub(crate) use subscriptions::Subscription;
+pub(crate) use subscriptions::{is_subscriber_address, Subscription};
 
 use crate::ids::{AddressId, ConnectionId, DeliveryId, LinkId, Port, SessionNumber};
 use crate::link::Mode;
@@ -63,6 +62,8 @@ pub(crate) struct Envelope {
     pub is_presettled: bool,
     /// The previous router streams the message, so this one does not buffer its start.
     pub is_stream: bool,
+    /// The message comes from an interior or edge router, so it may be a threshold event.
+    pub is_from_router: bool,
 }
 
 /// What the next router must be told about a message.
@@ -122,8 +123,7 @@ pub(super) struct Network {
     targets: Vec<RouterSet>,
     advertiser: advertise::Advertiser,
     edge_routers: edge_routers::EdgeRouters,
-    /// The links on which this router sends threshold events to subscribers on other routers.
-    publishers: BTreeMap<AddressId, LinkId>,
+    subscriptions: subscriptions::Subscriptions,
     pub transit: TransitCounters,
 }
 
@@ -240,7 +240,7 @@ impl Router {
         key: &Arc<str>,
         change: AddressChange,
         now: Time,
-    ) -> Option<Subscription> {
+    ) -> Option<()> {
         self.begin(now);
         let name = Name::from_key(key).filter(|name| self.temporary_names.owns(name.rest))?;
         match change {
@@ -256,8 +256,11 @@ impl Router {
                 self.resize_windows(self.table.find(name)?);
             }
         }
-        self.review_edge_links(self.table.find(name)?);
-        self.update_subscription(name)
+        let id = self.table.find(name)?;
+        if is_subscriber_address(name) {
+            self.advertise(id);
+        }
+        self.review_edge_links(id)
     }
 
     fn add_destination(&mut self, name: Name<'_>, router: RouterIndex, hint: Option<DistributionHint>) {

@@ -63,12 +63,15 @@ impl Router {
     pub(crate) fn track_upstream(&mut self, key: &Arc<str>, window: u32, now: Time) {
         self.begin(now);
         self.network.capacities.remove(key);
-        let Some(id) = Name::from_key(key).and_then(|name| self.table.find(name)) else { return };
+        let Some(name) = Name::from_key(key) else { return };
+        let id = if self.admits_subscriber(name) { self.subscriber_address(name) } else { self.table.find(name) };
+        let Some(id) = id else { return };
         if let Some(address) = self.addresses.get_mut(id).filter(|_| window > 0) {
             address.remote.get_or_insert_default();
             self.network.capacities.insert(key.clone(), BTreeMap::from([(UPLINK, Capacity { window, senders: 0 })]));
         }
         self.review_uplink(id);
+        self.review_subscription(id);
     }
 
     /// Whether this is an edge router whose interior reports consumers for the address.
@@ -79,6 +82,7 @@ impl Router {
     /// Returns the capability with which a link on the uplink selects the phase of `name` at the interior.
     pub(crate) fn proxy_capability(&self, name: Name<'_>, direction: Direction) -> Option<String> {
         match (name.phase, direction) {
+            _ if super::is_subscriber_address(name) => None,
             (FALLBACK_PHASE, _) => Some("qd.fallback".to_owned()),
             (0, Direction::Incoming) if self.settings.rules.phases(name.rest).egress > 0 => {
                 Some("qd.waypoint.1".to_owned())

@@ -147,6 +147,10 @@ impl Network {
                 let shards = self.random.between(1, 3) as u16;
                 self.nodes[router] = self.start_node(router, shards);
                 self.links.retain(|link| !link.socket.is_reset());
+                if self.edges.contains(&router) {
+                    // An interior refuses the new instance until it has noticed the loss of the old one.
+                    self.advance(Duration::from_millis(50));
+                }
                 attached.into_iter().for_each(|ends| self.connect_randomly(ends));
             }
             (3, _) => self.random.pick(&self.clients).disconnect(),

@@ -136,10 +136,11 @@ impl Dispatch {
         }
         // A report can cross the detach of the link that it is about.
         if let Some((key, capacity)) =
-            report.filter(|(key, _)| edge.uplink.as_ref().is_none_or(|uplink| uplink.has_producer(key)))
+            report.filter(|(key, _)| edge.uplink.as_ref().is_none_or(|uplink| uplink.tracks(key)))
         {
             self.report_to_owner(id, key, capacity, now);
         }
+        self.check_edge_id(id, now);
     }
 
     pub(super) fn report_to_owner(&mut self, id: ConnectionId, key: Arc<str>, capacity: Capacity, now: Time) {

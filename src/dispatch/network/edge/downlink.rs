@@ -1,6 +1,6 @@
 //! The interior router's side of an edge connection.
 
-use super::{DOWNLINK_CAPABILITY, HEARTBEAT_ADDRESS, TRACKING_ADDRESS};
+use super::{fingerprint, DOWNLINK_CAPABILITY, HEARTBEAT_ADDRESS, TRACKING_ADDRESS};
 use crate::dispatch::network::links::Kind;
 use crate::dispatch::network::{Neighbor, NextHop};
 use crate::dispatch::{address_of, find, Dispatch, Notification, Report};
@@ -8,14 +8,18 @@ use crate::engine::{LinkAnswer, RemoteAttach};
 use crate::ids::{ConnectionId, LinkHandle, Port};
 use crate::link::{Direction, Mode, Role, Terminus};
 use crate::mesh::EdgeRouting;
-use crate::network::NeighborConnection;
+use crate::network::{EdgeIdentity, NeighborConnection};
 use crate::outcome::Fault;
-use crate::routing::{NeighborInfo, Tracking};
+use crate::routing::{owner, NeighborInfo, Tracking};
 use crate::time::Time;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// qdrouterd's edges send every two to three seconds.
 pub(super) const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(9);
+
+/// After a failover, the edge's previous interior has withdrawn its id within this time.
+const ID_CHECK_DELAY: Duration = Duration::from_secs(20);
 
 const EDGE_ID_BYTES_MAX: usize = 512;
 
@@ -76,15 +80,16 @@ impl Dispatch {
     fn accept_downlink(&mut self, port: Port, attach: &RemoteAttach, now: Time) -> Option<()> {
         let peer = find(&mut self.peers, port.connection).filter(|peer| peer.neighbor.is_none())?;
         // As it was sent: an edge's id takes no tenant prefix.
-        let edge_id = peer
+        let edge_id: Arc<str> = peer
             .engine
             .peer_attach(port.link)?
             .source()?
             .address
             .filter(|id| (1..=EDGE_ID_BYTES_MAX).contains(&id.len()))?
             .into();
+        peer.edge.get_or_insert_default().id_check = Some((now + ID_CHECK_DELAY, edge_id.clone()));
         let attached = EdgeRouting::DownlinkAttached {
-            edge_id,
+            edge: EdgeIdentity { id: edge_id, instance: peer.facts.is_ringway.then(|| fingerprint(&attach.name)) },
             link_capacity: peer.link_capacity.max(1),
             is_ringway: peer.facts.is_ringway,
         };
@@ -149,25 +154,49 @@ impl Dispatch {
     pub(super) fn downlink_attached(
         &mut self,
         home: NeighborConnection,
-        edge_id: &str,
+        edge: EdgeIdentity,
         link_capacity: u32,
         is_ringway: bool,
         now: Time,
     ) {
         let Some(connection) = self.routing_connection(home) else { return };
-        // It is not refused: the other connection may be this edge's previous one, which has not timed out yet.
-        if self.router.has_downlink(edge_id) {
+        if let Some((holder, instance)) = self.router.edge_id_holder(&edge.id) {
+            if instance.is_none() || instance != edge.instance {
+                let reason = format!("duplicate edge id: another edge router is already named {:?}", edge.id);
+                return self.post_edge(
+                    home.shard,
+                    home.id,
+                    EdgeRouting::Refuse { condition: "amqp:not-allowed", reason },
+                    now,
+                );
+            }
+            let reason = format!("edge router {:?} has moved to another connection", edge.id);
+            self.post_edge(
+                holder.shard,
+                holder.id,
+                EdgeRouting::Refuse { condition: "amqp:connection:forced", reason },
+                now,
+            );
+        }
+        let proxy = self.proxies.open_next_hop(home.shard, NextHop::new(home));
+        self.router.downlink_attached(connection, home, NeighborInfo { proxy, link_capacity, is_ringway }, edge, now);
+    }
+
+    /// Call it when an edge has shown that its connection is alive.
+    pub(super) fn check_edge_id(&mut self, id: ConnectionId, now: Time) {
+        if let Some((_, edge_id)) =
+            self.edge_engine(id).and_then(|(edge, _)| edge.id_check.take_if(|(at, _)| *at <= now))
+        {
+            self.post_edge(owner(&edge_id, self.shards), id, EdgeRouting::CheckId(edge_id), now);
+        }
+    }
+
+    /// Only logs: a refused edge would reconnect at once, and look like a failover again.
+    pub(super) fn report_edge_elsewhere(&mut self, home: NeighborConnection, edge_id: &str) {
+        if let Some(connection) = self.routing_connection(home).filter(|_| self.router.is_edge_elsewhere(edge_id)) {
             let connection = self.number(connection);
             self.notify(Notification::DuplicateEdge { connection, edge_id: edge_id.to_owned() });
         }
-        let proxy = self.proxies.open_next_hop(home.shard, NextHop::new(home));
-        self.router.downlink_attached(
-            connection,
-            home,
-            NeighborInfo { proxy, link_capacity, is_ringway },
-            edge_id,
-            now,
-        );
     }
 
     pub(super) fn edge_router_closed(&mut self, home: NeighborConnection, now: Time) {

@@ -17,10 +17,13 @@ use crate::ids::{ConnectionId, LinkHandle, ShardId};
 use crate::link::{Direction, Mode, Role};
 use crate::mesh::{EdgeRouting, Message};
 use crate::network::{Capacity, NeighborConnection};
+use crate::outcome::Fault;
 use crate::payload::Payload;
 use crate::routing::LinkRow;
 use crate::time::Time;
 use channel::Channel;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
+use std::sync::Arc;
 use uplink::Uplink;
 
 const DOWNLINK_CAPABILITY: &str = "qd.router-edge-downlink";
@@ -35,6 +38,12 @@ pub(in crate::dispatch) struct EdgeConnection {
     uplink: Option<Uplink>,
     /// When the next heartbeat must be sent (on the uplink) or must have arrived.
     heartbeat_at: Option<Time>,
+    /// When to check that no other interior router has an edge with this id.
+    id_check: Option<(Time, Arc<str>)>,
+}
+
+fn fingerprint(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
 impl Peer {
@@ -156,16 +165,19 @@ impl Dispatch {
         let home = NeighborConnection { shard: from, id };
         match message {
             EdgeRouting::Opened { number, link_capacity } => self.edge_router_opened(home, number, link_capacity),
-            EdgeRouting::DownlinkAttached { edge_id, link_capacity, is_ringway } => {
-                self.downlink_attached(home, &edge_id, link_capacity, is_ringway, now)
+            EdgeRouting::DownlinkAttached { edge, link_capacity, is_ringway } => {
+                self.downlink_attached(home, edge, link_capacity, is_ringway, now)
             }
+            EdgeRouting::CheckId(edge_id) => self.report_edge_elsewhere(home, &edge_id),
+            EdgeRouting::Refuse { condition, reason } => self.refuse_router(id, &Fault::connection(condition, reason)),
             EdgeRouting::Closed => self.edge_router_closed(home, now),
             EdgeRouting::Tracking { key, window } => self.send_report(id, key, Capacity { window, senders: 0 }),
             EdgeRouting::Activated => self.uplink_changed(Some(home), now),
             EdgeRouting::Deactivated => self.uplink_changed(None, now),
             EdgeRouting::LocalAddresses(deltas) => self.proxy_addresses(id, deltas, now),
             EdgeRouting::Reported { key, capacity } if self.router.mode() == Mode::Edge => {
-                self.router.track_upstream(&key, capacity.window, now)
+                self.router.track_upstream(&key, capacity.window, now);
+                self.update_subscriptions(now);
             }
             EdgeRouting::Reported { key, capacity } => {
                 if let Some(connection) = self.routing_connection(home) {

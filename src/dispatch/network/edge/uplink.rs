@@ -1,6 +1,6 @@
 //! The edge router's side: chooses the active uplink and mirrors the local addresses as links on it.
 
-use super::{DOWNLINK_CAPABILITY, HEARTBEAT_ADDRESS, TRACKING_ADDRESS};
+use super::{fingerprint, DOWNLINK_CAPABILITY, HEARTBEAT_ADDRESS, TRACKING_ADDRESS};
 use crate::dispatch::network::links::{Kind, PROVISIONAL};
 use crate::dispatch::network::Neighbor;
 use crate::dispatch::{find, Dispatch, Notification};
@@ -10,7 +10,7 @@ use crate::link::Direction::{self, Incoming, Outgoing};
 use crate::mesh::{EdgeRouting, Forwarding};
 use crate::network::{edge_link_name, AddressChange, AddressDelta, Capacity, NeighborConnection};
 use crate::outcome::Fault;
-use crate::routing::{normalise, Name};
+use crate::routing::{is_subscriber_address, normalise, Name};
 use crate::time::Time;
 use crate::wire::Symbols;
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,8 +45,10 @@ impl Uplink {
         self.keys.get(&link).map(|key| &**key)
     }
 
-    pub fn has_producer(&self, key: &str) -> bool {
-        self.proxies.get(key).is_some_and(|proxy| proxy.links[Outgoing as usize].is_some())
+    /// Whether the interior's reports on an address are of use here.
+    pub fn tracks(&self, key: &str) -> bool {
+        Name::from_key(key).is_some_and(is_subscriber_address)
+            || self.proxies.get(key).is_some_and(|proxy| proxy.links[Outgoing as usize].is_some())
     }
 }
 
@@ -63,6 +65,7 @@ impl Dispatch {
     /// Called on every shard when an uplink becomes active or is lost.
     pub(super) fn uplink_changed(&mut self, uplink: Option<NeighborConnection>, now: Time) {
         self.router.set_uplink(uplink, now);
+        self.update_subscriptions(now);
         self.set_link_route_uplink(uplink, now);
     }
 
@@ -108,7 +111,9 @@ impl Dispatch {
         let session = self.engine(id)?.begin_session()?;
         self.open_router_link(id, session, Kind::Data, Outgoing, "qdlink.uplink")?;
         let downlink = fields(Incoming, &self.router.settings().router_id, Some(DOWNLINK_CAPABILITY));
-        let downlink = self.open_data_link(id, session, "qdlink.downlink", &downlink)?;
+        // The name tells the interior a reconnecting edge from another edge with the same id.
+        let name = format!("qdlink.downlink.{:016x}", fingerprint(self.router.settings().seed));
+        let downlink = self.open_data_link(id, session, &name, &downlink)?;
         *self.uplink(id)? = Uplink { session, downlink: Some(downlink), ..Uplink::default() };
 
         // On a session of their own, so that messages cannot hold up heartbeats.
