@@ -8,6 +8,7 @@ use ringway::wire::annotations::RouterAnnotations;
 use ringway::wire::value::List;
 use serde_json::json;
 use std::process::Command;
+use std::time::Duration;
 
 fn line() -> [Node; 3] {
     let a = Node::interior(Ringway(2), "A", &[]);
@@ -67,6 +68,29 @@ fn work_spills_over_to_ringway() {
 #[test]
 fn work_spills_over_to_qdrouterd() {
     Program::qdrouterd().into_iter().for_each(spill_over);
+}
+
+#[test]
+#[ignore = "depends on timing; run by tests/long"]
+fn consumers_on_three_routers_get_work_in_proportion_to_their_speed() {
+    let nodes = line();
+    for ingress in &nodes {
+        let (mut clients, address) = (Clients::default(), format!("work.{}", ingress.id));
+        let consumers = [0, 1, 2].map(|router| {
+            let link = clients.receiver(nodes[router].port, Some(&address), 10);
+            clients[link].service_time = Duration::from_millis(10 << router);
+            link
+        });
+        let sender = clients.sender(ingress.port, Some(&address));
+        eventually("all consumers are known", || {
+            ingress.find("router.address", "key", &format!("M0{address}"))["remoteCount"] == 2
+        });
+        clients.queue(sender, None, 1400);
+        clients.flush(sender);
+        let counts = consumers.map(|link| clients[link].received.len());
+        println!("sender on {}: {counts:?}", ingress.id);
+        assert!(counts.iter().zip([800, 400, 200]).all(|(count, ideal)| count.abs_diff(ideal) * 100 <= ideal * 15));
+    }
 }
 
 #[test]

@@ -52,6 +52,10 @@ pub struct LinkState {
     pub received: Vec<Vec<u8>>,
     /// The receiver neither settles nor renews its credit.
     pub is_stalled: bool,
+    /// The receiver works on one message at a time for this long, and then settles it.
+    pub service_time: Duration,
+    /// When each unsettled message is finished.
+    in_service: VecDeque<(Instant, WireDelivery)>,
     limit: u32,
     is_busy: bool,
     partial: Vec<u8>,
@@ -77,6 +81,8 @@ struct Connection {
     session: Option<SessionNumber>,
     unsent: Vec<u8>,
     senders: Vec<(LinkHandle, usize)>,
+    /// Those with messages in service.
+    receivers: Vec<(LinkHandle, usize)>,
     started: Instant,
 }
 
@@ -93,6 +99,14 @@ impl Connection {
         while let Some(event) = self.engine.poll_event() {
             self.handle(event, links);
         }
+        self.receivers.retain(|&(handle, index)| {
+            while let Some(&(_, wire)) = links[index].in_service.front().filter(|(at, _)| *at <= Instant::now()) {
+                links[index].in_service.pop_front();
+                self.engine.dispose_incoming(wire, Some(State::ACCEPTED), true);
+                self.engine.grant(handle, 1, false);
+            }
+            !links[index].in_service.is_empty()
+        });
         for &(handle, index) in &self.senders {
             let link = &mut links[index];
             while link.credit() > 0 && !link.is_busy && !link.is_ended {
@@ -147,8 +161,11 @@ impl Connection {
             link.received.push(std::mem::take(&mut link.partial));
         }
         if !more && !link.is_stalled {
-            self.engine.dispose_incoming(wire, Some(State::ACCEPTED), true);
-            self.engine.grant(handle, 1, false);
+            if link.in_service.is_empty() {
+                self.receivers.push((handle, self.engine.link_token(handle).unwrap().index as usize));
+            }
+            let start = link.in_service.back().map_or(Instant::now(), |(at, _)| Instant::now().max(*at));
+            link.in_service.push_back((start + link.service_time, wire));
         }
     }
 }
@@ -193,6 +210,7 @@ impl Clients {
             session: None,
             unsent: Vec::new(),
             senders: Vec::new(),
+            receivers: Vec::new(),
             started: Instant::now(),
         };
         self.buffer.resize(1 << 16, 0);
