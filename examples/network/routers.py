@@ -57,7 +57,8 @@ class Routers(ExitStack):
         return process
 
     def stat(self, name: str, *arguments: str) -> str:
-        return subprocess.check_output([self.program, "stat", "--bus", self.urls[name], *arguments], text=True)
+        command = [self.program, "stat", "--timeout", str(TIMEOUT_SECONDS), "--bus", self.urls[name], *arguments]
+        return subprocess.check_output(command, text=True)
 
     def entities(self, name: str, option: str) -> list[dict[str, Any]]:
         return list(json.loads(self.stat(name, option, "--json")))

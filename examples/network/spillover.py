@@ -13,6 +13,7 @@ from proton.utils import BlockingConnection
 from routers import TIMEOUT_SECONDS, Routers, wait_until
 
 ADDRESS = "work"
+CREDIT = 100
 BATCHES = 4
 BATCH_SIZE = 10
 
@@ -52,13 +53,14 @@ def main() -> None:
     with Routers() as routers:
         routers.start("spillover")
         west, east = connect(routers, "west"), connect(routers, "east")
-        consumers = [connection.create_receiver(ADDRESS, credit=100) for connection in (west, east)]
+        consumers = [connection.create_receiver(ADDRESS, credit=CREDIT) for connection in (west, east)]
         wait_until("west knows the remote consumer", lambda: figure(routers, "west", "remoteCount"))
         route = next(node for node in routers.entities("west", "--nodes") if node["id"] == "east")
         print(f"west reaches east through {route['nextHop']} at cost {route['cost']}")
         print(f"{len(consumers)} consumers take jobs and finish none")
 
         sender = west.create_sender(ADDRESS, name="jobs").link
+        wait_until("west knows the remote credit", lambda: figure(routers, "west", "remoteOutCapacity") == CREDIT)
         for batch in range(1, BATCHES + 1):
             for _ in range(BATCH_SIZE):
                 sender.send(Message(body="job"))

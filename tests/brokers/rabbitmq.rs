@@ -56,7 +56,10 @@ fn survive_kills(broker: &mut RabbitMq, kills: usize) {
             .query("router.link")
             .into_iter()
             .filter(|link| link["connectionId"].to_string().trim_matches('"') == connection.to_string());
-        let mut addresses: Vec<String> = links.map(|link| link["owningAddr"].as_str().unwrap().to_owned()).collect();
+        let mut addresses: Vec<String> =
+            links.map(|link| link["owningAddr"].as_str().unwrap_or_default().to_owned()).collect();
+        // The autolink to the missing queue has a link during each retry.
+        addresses.retain(|address| address.ends_with("orders"));
         addresses.sort();
         assert_eq!(addresses, ["M0orders", "M1orders"], "each autolink is attached once");
         if round < kills as u32 {

@@ -1,8 +1,9 @@
 //! Networks of real interior routers.
 
 use crate::harness::Program::Ringway;
-use crate::harness::{check_all_traffic, connector, Clients, Load, Node};
+use crate::harness::{check_all_traffic, connector, eventually, Clients, Load, Node};
 use crate::support::router::QUIET;
+use ringway::client::management::Request;
 use ringway::engine::{Source, Target};
 use ringway::outcome::StateKind;
 use serde_json::json;
@@ -28,13 +29,28 @@ fn management_shows_the_network() {
     let [a, b, mut c] = line();
     assert_eq!(a.find("router.node", "id", "A")["nextHop"], "(self)");
     assert_eq!(a.find("router.node", "id", "C")["nextHop"], "B");
-    assert_eq!(b.find("router.node", "id", "C")["validOrigins"], json!(["A"]));
+    eventually("B has A's link state", || b.find("router.node", "id", "C")["validOrigins"] == json!(["A"]));
     assert_eq!(a.query("router")[0]["nodeCount"], 2);
     assert!(a.stat(&["-n"]).lines().any(|line| line.split_whitespace().eq(["C", "B", "-"])));
     assert!(a.stat(&["-n", "-r", "C"]).lines().any(|line| line.split_whitespace().eq(["C", "(self)", "-"])));
     assert_eq!(a.stat(&["--all-routers"]).matches("Router Statistics").count(), 3);
     c.kill();
-    crate::harness::eventually("C is forgotten", || a.query("router.node").len() == 2);
+    eventually("C is forgotten", || a.query("router.node").len() == 2);
+}
+
+#[test]
+fn a_query_in_qdrouterds_short_form_has_qdrouterds_columns() {
+    let a = Node::interior(Ringway(1), "A", &[]);
+    let columns = |request: Request| a.call(&request).body["attributeNames"].as_array().unwrap().clone();
+    for (entity, count, added) in [("router.address", 21, "depthMessages"), ("router.link", 29, "creditWindow")] {
+        let short = || Request::new("QUERY").with("type", entity);
+        let all = columns(Request::to_node("QUERY").with("entityType", entity));
+        let shared = columns(short());
+        assert_eq!((shared.len(), json!(shared[..3])), (count, json!(["name", "identity", "type"])));
+        assert!(all.contains(&json!(added)) && !shared.contains(&json!(added)));
+        assert_eq!(columns(Request { body: json!({"attributeNames": [added]}), ..short() }), [added]);
+    }
+    assert_eq!(a.query("router")[0]["presettledDeliveries"], 0, "the router's own replies do not count");
 }
 
 #[test]
@@ -65,8 +81,8 @@ fn traffic_takes_the_other_path_when_a_transit_router_is_killed() {
 
 #[test]
 fn a_hundred_thousand_addresses_synchronize() {
-    let a = Node::start(Ringway(2), "interior", "A", QUIET);
-    let mut b = Node::interior(Ringway(3), "B", &[&a]);
+    let a = Node::start(Ringway(2), "interior", "A; memoryLimit: 2g", QUIET);
+    let mut b = Node::start(Ringway(3), "interior", "B; memoryLimit: 2g", &connector(a.router_port, "inter-router"));
     b.wait_for_route("A", 1);
     let count = |node: &Node| node.query("router")[0]["addrCount"].as_u64().unwrap();
     let mut clients = Clients::default();
@@ -89,5 +105,5 @@ fn a_hundred_thousand_addresses_synchronize() {
     let sender = clients.sender(b.port, Some("q.99.999"));
     clients.probe(sender, None, |clients| clients[sender].count(StateKind::Accepted) == 1);
     drop(clients);
-    crate::harness::eventually("B has forgotten them", || count(&b) < 100);
+    eventually("B has forgotten them", || count(&b) < 100);
 }

@@ -65,7 +65,9 @@ impl Node {
         let directory = std::env::temp_dir().join(format!("ringway-network-{}-{port}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         let mut text = section("router", &format!("mode: {mode}; id: {id}; workerThreads: 1; helloMaxAgeSeconds: 20"));
-        text += &(listener(port, "normal") + DISTRIBUTIONS + sections);
+        // The router binds its listeners in order, and `restart` waits for the last. Test clients send heartbeats only
+        // while the test waits for them.
+        text += &(DISTRIBUTIONS.to_owned() + sections + &listener(port, "normal; idleTimeoutSeconds: 0"));
         if mode == "interior" {
             text += &(listener(router_port, "inter-router") + &listener(edge_port, "edge"));
         }
@@ -98,7 +100,11 @@ impl Node {
         self.kill();
         // The kernel closes a killed router's io_uring, and with it the listening sockets, after the process is gone.
         let is_closed = |port: u16| TcpStream::connect(("127.0.0.1", port)).is_err();
-        eventually("the old sockets are closed", || is_closed(self.port) && is_closed(self.edge_port));
+        let configuration = std::fs::read_to_string(self.directory.join("router.conf")).unwrap();
+        let port_of = |section: &str| section.split_once("port: ")?.1.lines().next()?.parse().ok();
+        eventually("the old sockets are closed", || {
+            configuration.split("listener {").skip(1).filter_map(port_of).all(is_closed)
+        });
         let log = std::fs::File::create(self.directory.join("log")).unwrap();
         let mut command = program.command();
         command.args(["-c", "router.conf"]).current_dir(&self.directory);
