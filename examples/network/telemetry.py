@@ -10,7 +10,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from routers import Routers, wait_until
+from routers import TIMEOUT_SECONDS, Routers, wait_until
 
 EDGES = ("node-1", "node-2")
 RECEIVERS = 3
@@ -32,6 +32,9 @@ def start_load(routers: Routers, stage: str, rate: int, seconds: int) -> list[su
     """Start one sender on each edge, with its receivers on the collector."""
     receivers = f"--receiver-bus {routers.urls['collector']} --receivers {RECEIVERS} --copies {RECEIVERS}"
     pace = f"--rate {rate // len(EDGES)} --count {rate * seconds // len(EDGES)}"
+    if stage == "steady":
+        # Every message must arrive, however slow the machine is.
+        pace += f" --patience {TIMEOUT_SECONDS}"
     shape = f"load --json --quiet --senders 1 --body 1000 {receivers} {pace}".split()
     return [routers.spawn(*shape, "--bus", f"{routers.urls[edge]}/collectd/{stage}/{edge}") for edge in EDGES]
 
@@ -70,7 +73,7 @@ def main() -> None:
             sys.exit("messages were returned although nothing failed")
 
         loads = start_load(routers, "failover", options.rate, options.seconds)
-        wait_until("messages flow", lambda: delivered(routers, "failover"))
+        wait_until("messages flow", lambda: delivered(routers, "failover") or loads[0].poll() is not None)
         victim = active_uplink(routers, EDGES[0])
         print(f"Killing {victim} under load")
         routers.processes[victim].kill()
