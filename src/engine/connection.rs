@@ -706,7 +706,9 @@ impl Engine {
     fn fail(&mut self, violation: Violation) {
         let error = Error::new(violation.condition, &violation.description);
         match violation.at {
-            Where::Link(link) if violation.condition == fault::MESSAGE_SIZE_EXCEEDED && self.has_policy_size(link) => {
+            Where::Link(link)
+                if violation.condition == fault::MESSAGE_SIZE_EXCEEDED && self.exceeds_policy_size(link) =>
+            {
                 self.close_for_oversize(link)
             }
             Where::Link(link) => self.detach_link(link, true, Some(&error)),

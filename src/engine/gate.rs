@@ -40,7 +40,8 @@ pub(super) struct Gate {
     pub proof: ServerProof,
     pub max_sessions: Option<u32>,
     pub breaches: Breaches,
-    closes_on_oversize: bool,
+    /// The policy's limit, unless the listener's is as low.
+    pub max_message_size: Option<u64>,
     /// The stream ended while pipelined input waited for the driver.
     has_ended: bool,
 }
@@ -89,7 +90,7 @@ impl Engine {
         let own = self.settings.max_message_size;
         if let Some(size) = limits.max_message_size.filter(|size| own == 0 || *size < own) {
             Arc::make_mut(&mut self.settings).max_message_size = size;
-            self.gate.closes_on_oversize = true;
+            self.gate.max_message_size = Some(size);
         }
         // A connector has announced its values already.
         if !self.open_sent {
@@ -149,17 +150,18 @@ impl Engine {
         self.gate.has_ended
     }
 
-    /// Returns whether the policy sets a link's message size, and not the listener or a routed link's container.
-    pub(super) fn has_policy_size(&self, link: LinkHandle) -> bool {
-        let limit = self.links.get(link).map(|link| link.max_message_size);
-        self.gate.closes_on_oversize && limit == Some(self.settings.max_message_size)
+    /// Returns whether a link's oversize delivery exceeds the policy's limit, and not only a listener's or a container's.
+    pub(super) fn exceeds_policy_size(&self, link: LinkHandle) -> bool {
+        let session = self.links.get(link).and_then(|link| self.sessions.get(usize::from(link.channel))?.as_ref());
+        let oversize = session.and_then(|session| session.oversize);
+        oversize.zip(self.gate.max_message_size).is_some_and(|((_, bytes), limit)| bytes > limit)
     }
 
     /// Rejects the delivery that exceeded the policy's message size, then closes its link and the connection.
     pub(super) fn close_for_oversize(&mut self, link: LinkHandle) {
         let channel = self.links.get(link).map(|link| link.channel);
         let delivery = channel.and_then(|channel| Some((channel, self.session_mut(channel)?.oversize.take()?)));
-        if let Some((channel, first)) = delivery {
+        if let Some((channel, (first, _))) = delivery {
             let mut state = Vec::new();
             State::Rejected { error: Some(Error::new(fault::MESSAGE_SIZE_EXCEEDED, OVERSIZE)) }.encode(&mut state);
             let state = Some(&state[..]);

@@ -49,7 +49,15 @@ impl Engine {
         };
         let Some(state) = self.links.get_mut(link) else { return Ok(None) };
         if state.partial.is_some() {
-            return on_transfer_more(session, state, link, transfer, payload, &mut self.held);
+            return on_transfer_more(
+                session,
+                state,
+                link,
+                transfer,
+                payload,
+                &mut self.held,
+                self.gate.max_message_size,
+            );
         }
         if transfer.more || transfer.aborted || state.drain {
             let mut rare = Rare { flows: &mut self.flows, queue: &mut self.due.queue, held: &mut self.held };
@@ -152,7 +160,7 @@ fn on_transfer_first(
     state.credit -= 1;
     let bytes = payload.len();
     if bytes as u64 > state.max_message_size {
-        session.oversize = Some(delivery_id);
+        session.oversize = Some((delivery_id, bytes as u64));
         return violation(fault::MESSAGE_SIZE_EXCEEDED, "the message exceeds max-message-size");
     }
     let channel = state.channel;
@@ -195,6 +203,7 @@ fn on_transfer_more(
     transfer: &wire::Transfer<'_>,
     payload: Payload,
     held: &mut Held,
+    policy_size: Option<u64>,
 ) -> Result<Option<Event>, Violation> {
     let Some(partial) = &mut state.partial else { return Ok(None) };
     let delivery_id = partial.delivery_id;
@@ -208,7 +217,11 @@ fn on_transfer_more(
     partial.settled |= transfer.settled.unwrap_or(false);
     partial.bytes += payload.len() as u64;
     if !transfer.aborted && partial.bytes > state.max_message_size {
-        session.oversize = Some(delivery_id);
+        // A routed link's limit can be below the policy's. Discard frames until it is known whether both are exceeded.
+        if transfer.more && policy_size.is_some_and(|size| partial.bytes <= size) {
+            return Ok(None);
+        }
+        session.oversize = Some((delivery_id, partial.bytes));
         return Err(Violation::link(link, fault::MESSAGE_SIZE_EXCEEDED, "the message exceeds max-message-size"));
     }
     let ends = transfer.aborted || !transfer.more;

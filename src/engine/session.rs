@@ -65,8 +65,8 @@ pub(super) struct Pending {
 pub(super) struct Session {
     /// We sent our end: all but the peer's end is swallowed.
     pub end_sent: bool,
-    /// The latest delivery that exceeded its link's message size.
-    pub oversize: Option<u32>,
+    /// The id of the delivery that exceeded its link's message size, and its bytes so far.
+    pub oversize: Option<(u32, u64)>,
     /// We began it; the peer's begin is to come.
     pub awaits_begin: bool,
     /// Links of ours that the peer has still to attach, in the order of our attaches.

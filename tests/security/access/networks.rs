@@ -114,3 +114,35 @@ fn a_routed_url_must_be_allowed_as_the_broker_sees_it() {
         );
     }
 }
+
+#[test]
+fn the_policys_size_limit_holds_on_a_routed_link_with_a_lower_one() {
+    let broker = Server::start("id: broker", "maxMessageSize: 300", "");
+    let sections = [
+        section("connector", &format!("name: broker; role: route-container; port: {}", broker.router.port)),
+        section("linkRoute", "prefix: q; direction: in; connection: broker"),
+        section("policy", "maxMessageSize: 1000"),
+    ];
+    let server = Server::start("", "", &sections.concat());
+    wait_until("the link route", || server.query("linkRoute")[0]["operStatus"] == "active");
+    let mut consumer = broker.session("", "").unwrap();
+    consumer.attach_consumer(0, "q", 10);
+    for (size, frames) in [(1000, 1), (1000, 5), (1200, 1), (1200, 6)] {
+        let mut raw = server.session("", "").unwrap();
+        let link = raw.attach_sender(0, "q");
+        raw.wait_for_limit(&link, 1);
+        let bytes = data_message(&vec![0; size + 300 - data_message(&[0; 300]).len()]);
+        for (number, piece) in (1..).zip(bytes.chunks(size / frames)) {
+            raw.send(&transfer_frame(0, 0, piece).with(transfer::MORE, number < frames));
+        }
+        if size > 1000 {
+            assert_eq!(raw.expect_outcome(0).code(), Some(REJECTED));
+            raw.expect(DETACH);
+            raw.expect_close("amqp:connection:forced");
+        } else {
+            raw.expect_error(DETACH, detach::ERROR, "amqp:link:message-size-exceeded");
+            raw.expect_alive(1);
+        }
+    }
+    assert_eq!(server.query("policy")[0]["maxMessageSizeDenied"], 2);
+}
