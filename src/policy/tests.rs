@@ -58,6 +58,31 @@ proptest! {
     }
 
     #[test]
+    fn names_match_their_definition(
+        head in "[ab]{0,2}",
+        user in prop::option::of("[ab*]{1,2}"),
+        is_prefix: bool,
+        address in "[ab*]{1,4}",
+    ) {
+        let rule = [head.as_str(), if user.is_some() { "${user}" } else { "" }, if is_prefix { "*" } else { "" }].concat();
+        let literal = head + user.as_deref().unwrap_or_default();
+        let expected = if is_prefix { address.starts_with(&literal) } else { address == literal };
+        let set = AddressSet::names(&[rule]).unwrap();
+        prop_assert_eq!(set.allows(&address, user.as_deref().unwrap_or("a"), ""), expected);
+    }
+
+    #[test]
+    fn a_reply_goes_only_to_a_permitted_target(
+        is_multi_tenant: bool,
+        reply_to in "(amqp:/|amqp://q/|/)?(\\$default/|other/){0,2}/?[qx][/.]{0,2}",
+    ) {
+        let mut policy = policy([1; 3], json!({"remoteHosts": "*", "targets": "q"}));
+        let access = policy.admit(Applicant { is_multi_tenant, ..Applicant::default() }).unwrap().access;
+        let permitted = if is_multi_tenant { "$default/q" } else { "q" };
+        prop_assert_eq!(access.may_reply_to(&reply_to), normalise(&reply_to) == permitted);
+    }
+
+    #[test]
     fn admission_follows_the_counts(steps in prop::collection::vec((0..4i32, 0..4i32, 0..12usize), 0..300)) {
         let mut policy = policy([6, 2, 3], json!({"remoteHosts": "127.0.0.0-127.0.0.2"}));
         let mut open: Vec<(i32, i32, Admission)> = Vec::new();

@@ -8,6 +8,8 @@
 //! - No AMQP byte passes in either direction before the TLS handshake has verified the peer.
 //! - Between calls a transport holds at most one incomplete record or handshake message and one control frame.
 
+#[cfg(test)]
+mod tests;
 pub(crate) mod tls;
 mod websocket;
 

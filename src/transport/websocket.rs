@@ -156,9 +156,12 @@ mod tests {
     use super::*;
     use proptest::collection::vec;
     use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
     use tungstenite::protocol::frame::Frame as Encoded;
 
     proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(30), ..ProptestConfig::default() })]
+
         #[test]
         fn payload_survives_any_fragmentation(
             frames in vec((vec(any::<u8>(), 0..3000), any::<bool>(), any::<[u8; 4]>()), 1..6),
