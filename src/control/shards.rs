@@ -6,11 +6,12 @@
 use crate::dispatch::details::{Details, RouterDetails};
 use crate::dispatch::{ConnectionRow, Dispatch, LinkRow, Notification, Page, RouterRow, Rows, Table};
 use crate::routing::AddressRow;
-use crate::shard::{Change, Command, Mailbox, Order};
+use crate::shard::{Change, Command, Handover, Mailbox, Order, Side};
 use crate::time::Time;
 use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
+use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,6 +94,22 @@ impl Shards {
             command = back;
             tokio::time::sleep(RETRY).await;
         }
+    }
+
+    /// Gives a shard a socket that the control thread connected or upgraded.
+    pub(super) async fn hand_over(&self, shard: usize, socket: OwnedFd, handover: Handover) {
+        let settings = match &handover.side {
+            Side::Dialed(dialed) => &dialed.engine,
+            Side::Accepted(acceptance, _) => &acceptance.engine,
+        };
+        // Its router annotations can reach any shard, which must then strip them for other connections.
+        if !settings.strip_incoming {
+            for other in (0..self.len()).filter(|other| *other != shard) {
+                let settings = settings.clone();
+                self.call(other, move |dispatch, _| dispatch.listens(&settings)).await;
+            }
+        }
+        self.command(shard, Command::Connect(socket, Box::new(handover))).await;
     }
 
     /// Queues a short function to run on a shard.

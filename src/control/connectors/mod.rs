@@ -14,7 +14,7 @@ use crate::config::{Config, Configured, FailoverUrl};
 use crate::dispatch::ConnectorEvent;
 use crate::log::{Level, Module};
 use crate::management::{Datum, Edit, Response, Status};
-use crate::shard::{Command, Dialed, Handover, Side};
+use crate::shard::{Dialed, Handover, Side};
 use crate::transport::Transport;
 use failover::Targets;
 use std::cell::{Cell, RefCell};
@@ -139,7 +139,7 @@ impl Connector {
             };
             match dialed {
                 Ok((socket, handover)) => {
-                    self.management.shards.command(self.shard, Command::Connect(socket, Box::new(handover))).await;
+                    self.management.shards.hand_over(self.shard, socket, handover).await;
                     if self.supervise(&mut events).await.is_none() {
                         break;
                     }

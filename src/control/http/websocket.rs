@@ -3,7 +3,7 @@
 use super::answer::{short, Body};
 use super::stream::Stream;
 use crate::control::shards::Shards;
-use crate::shard::{Acceptance, Command, Handover, Side};
+use crate::shard::{Acceptance, Handover, Side};
 use crate::transport::Transport;
 use bytes::Bytes;
 use hyper::header::{HeaderMap, HeaderValue, CONNECTION, HOST, ORIGIN, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION};
@@ -83,7 +83,7 @@ impl WebSockets {
         let transport = Some(Transport::websocket(tls, unread.to_vec()));
         let handover = Handover { side: Side::Accepted(self.acceptance.clone(), peer), transport };
         let shard = self.next_shard.replace(self.next_shard.get() + 1) % shards.len();
-        shards.command(shard, Command::Connect(socket.into(), Box::new(handover))).await;
+        shards.hand_over(shard, socket.into(), handover).await;
         Ok(())
     }
 }
