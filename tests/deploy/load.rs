@@ -8,7 +8,8 @@ fn sizes_and_times_take_units_and_totals_are_labelled() {
     let arguments = "--duration 0.25s --warm-up 100ms --body 1k --rate 1k";
     let figures = router.load(&[], arguments);
     assert!(figures["seconds"] == 0.25 && figures["load"]["body_bytes"] == 1024 && figures["load"]["rate"] == 1000.0);
-    let load = |arguments| router.command(&[], &format!("load -b 127.0.0.1:{} {arguments}", router.port));
+    let load =
+        |arguments| router.command(&[], &format!("load -t 60 --patience 60 -b 127.0.0.1:{} {arguments}", router.port));
     assert!(output(&mut load(arguments)).contains("accepted (including the warm-up)"));
     assert!(!output(&mut load("--count 10")).contains("warm-up"));
     assert_fails(load("--body 1x"), "such as 100, 4k or 1M");
@@ -17,8 +18,8 @@ fn sizes_and_times_take_units_and_totals_are_labelled() {
 
 #[test]
 fn senders_and_receivers_can_be_separate_processes() {
-    let router = Deployment::new("").start(&[], "");
     for settlement in ["", "--settled"] {
+        let router = Deployment::new("").start(&[], "");
         std::thread::scope(|scope| {
             let receiver = scope.spawn(|| router.load(&[], "--senders 0 --count 300"));
             let sender = router.load(&[], &format!("--receivers 0 --count 300 {settlement}"));
@@ -33,7 +34,8 @@ fn senders_and_receivers_can_be_separate_processes() {
 fn every_link_and_address_of_a_shape_carries_messages() {
     for shape in ["--links 10", "--anonymous --addresses 10", "--anonymous --addresses 10 --jms"] {
         let router = Deployment::new("").start(&[], "");
-        let arguments = format!("load -q -b 127.0.0.1:{} --links 10 --rate 200 --duration 60 {shape}", router.port);
+        let arguments =
+            format!("load -q -t 60 -b 127.0.0.1:{} --links 10 --rate 200 --duration 60 {shape}", router.port);
         let mut load = router.command(&[], &arguments).spawn().unwrap();
         wait_until(|| {
             let samples = router.metrics().samples;

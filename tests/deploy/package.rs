@@ -33,9 +33,8 @@ fn the_unpacked_package_routes_and_its_unit_and_manuals_are_valid() {
     let router = router.start(&[], "");
     router.assert_routes(&[], "");
     let bus = format!("127.0.0.1:{}", router.port);
-    assert!(
-        output(Command::new(router.path("usr/lib/ringway/bin/qdstat")).args(["-g", "-b", &bus])).contains("standalone")
-    );
+    assert!(output(Command::new(router.path("usr/lib/ringway/bin/qdstat")).args(["-g", "-t", "60", "-b", &bus]))
+        .contains("standalone"));
 }
 
 #[test]
@@ -47,7 +46,7 @@ fn the_seccomp_profile_allows_every_call_of_both_backends() {
         signal(router.pid(), libc::SIGHUP);
         router.assert_routes(&wrapper, &format!("--links 8 --body 100k {io}"));
         assert!(router.metrics().value("process_open_fds") > 0.0);
-        output(&mut router.command(&wrapper, &format!("stat -g -b 127.0.0.1:{}", router.port)));
+        output(&mut router.command(&wrapper, &format!("stat -g -t 60 -b 127.0.0.1:{}", router.port)));
         router.stop();
     }
 }

@@ -1,7 +1,7 @@
 //! The router under test: a process of its own, on a port of its own, in a directory of its own.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -45,10 +45,17 @@ pub fn free_port() -> u16 {
     loop {
         let number = start.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed));
         let port = 20_000 + (number % 12_000) as u16;
-        if reserve(port) && TcpListener::bind(("127.0.0.1", port)).is_ok() {
+        if reserve(port) && can_bind(port) {
             return port;
         }
     }
+}
+
+/// The probe must not listen: a child that another thread is starting holds a copy of it until its `exec`.
+fn can_bind(port: u16) -> bool {
+    let probe = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).expect("a socket");
+    probe.set_reuse_address(true).expect("SO_REUSEADDR");
+    probe.bind(&SocketAddr::from(([127, 0, 0, 1], port)).into()).is_ok()
 }
 
 /// Keeps other test processes from choosing `port` until this one exits, by holding an abstract socket name.
@@ -163,6 +170,11 @@ impl Router {
     /// What it wrote, the last part.
     pub fn log(&self) -> String {
         log_of(&self.directory)
+    }
+
+    /// Searches the whole log. A line can leave the last part between two calls of `log`.
+    pub fn has_logged(&self, text: &str) -> bool {
+        std::fs::read(self.directory.join("log")).is_ok_and(|log| String::from_utf8_lossy(&log).contains(text))
     }
 
     /// A figure of /proc/PID/status in KiB, such as VmHWM or VmRSS.

@@ -5,9 +5,10 @@ use super::*;
 /// Returns a router whose tenants `red` and `blue` each keep `jobs` in a queue of their own, and the brokers' port.
 fn start() -> (Server, u16) {
     let port = free_port();
-    let mut sections = section("listener", &format!("host: 127.0.0.1; port: {port}; role: route-container"))
-        + &policy("")
-        + &vhost("brokers", "", json!({"all": {"users": "*", "remoteHosts": "*"}}));
+    let mut sections =
+        section("listener", &format!("host: 127.0.0.1; port: {port}; role: route-container; {NO_IDLE_TIMEOUT}"))
+            + &policy("")
+            + &vhost("brokers", "", json!({"all": {"users": "*", "remoteHosts": "*"}}));
     for tenant in ["red", "blue"] {
         let group = json!({"sources": "jobs", "targets": "jobs", "allowWaypointLinks": false});
         sections += &vhost(tenant, "", everybody(group));

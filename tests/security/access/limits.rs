@@ -37,7 +37,7 @@ fn connection_limits_hold_across_shards() {
 #[test]
 fn the_global_limit_needs_no_vhosts() {
     let server = Server::start("", "", &section("policy", "maxConnections: 3"));
-    wait_until("the start-up probes are gone", || server.query("policy")[0]["connectionsCurrent"] == 1);
+    // The start-up probes may still count at first.
     let mut open = Vec::new();
     wait_until("three connections", || {
         open.extend(server.session("", ""));

@@ -68,7 +68,7 @@ fn tools_log_in_only_with_the_right_password() {
             server.expect_log(&format!("Authentication failed: mechanism={mechanism} host=127.0.0.1:"));
         }
     }
-    let load = format!("load --duration 0.2 --rate 100 {}", credentials("SCRAM-SHA-256", PASSWORD));
+    let load = format!("load --count 20 --patience 60 {}", credentials("SCRAM-SHA-256", PASSWORD));
     tool(servers[0].router.port, &load, "").unwrap();
 }
 
@@ -135,7 +135,7 @@ fn pipelined_frames_count_only_after_a_successful_login() {
         assert_eq!((code, admitted.read_header()), (0, AMQP_HEADER));
         assert_eq!([(); 3].map(|()| admitted.receive().code), [OPEN, BEGIN, ATTACH]);
         server.expect_log("member");
-        assert!(!server.router.log().contains("stranger"));
+        assert!(!server.router.has_logged("stranger"));
     }
 }
 
@@ -168,7 +168,7 @@ fn failures_are_logged_at_a_limited_rate() {
             raw.send(&init("PLAIN", "malformed"));
             assert_eq!(raw.expect(SASL_OUTCOME).number(0), 1);
         }
-        server.router.log().contains("similar messages suppressed")
+        server.router.has_logged("similar messages suppressed")
     });
 }
 

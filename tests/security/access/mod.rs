@@ -9,6 +9,7 @@ mod passwd;
 mod permissions;
 mod requests;
 mod service;
+mod websocket;
 
 use crate::support::amqp::*;
 use crate::support::raw::{Link, Raw, AMQP_HEADER, SASL_HEADER};
@@ -21,6 +22,8 @@ use std::time::{Duration, Instant};
 
 const PASSWORD: &str = "correct-horse";
 const REQUIRED: &str = "authenticatePeer: yes";
+/// The scripted clients send no heartbeats.
+const NO_IDLE_TIMEOUT: &str = "idleTimeoutSeconds: 0";
 const UNAUTHORIZED: &str = "amqp:unauthorized-access";
 const LIMIT_EXCEEDED: &str = "amqp:resource-limit-exceeded";
 const SASL_CHALLENGE: u64 = 0x42;
@@ -126,12 +129,14 @@ struct Server {
 impl Server {
     fn start(router: &str, listener: &str, sections: &str) -> Server {
         let port = free_port();
-        let sections = section("listener", &format!("host: 127.0.0.1; port: {port}; {listener}")) + sections;
+        let sections =
+            section("listener", &format!("host: 127.0.0.1; port: {port}; {NO_IDLE_TIMEOUT}; {listener}")) + sections;
         // Every test thereby also shows that this option weakens nothing.
         let arguments = ["--shards", "2", "--allow-unsupported"];
         // A starved neighbor must not count as lost.
         let router = format!("helloMaxAgeSeconds: 60; {router}").replace("; ", "\n");
-        let mut router = Router::start_all("policyVhost: admin", &router, &sections, &arguments);
+        let mut router =
+            Router::start_all(&format!("policyVhost: admin\n{NO_IDLE_TIMEOUT}"), &router, &sections, &arguments);
         Raw::open(&router, "ready").close();
         Server { admin: std::mem::replace(&mut router.port, port), router }
     }
@@ -156,7 +161,7 @@ impl Server {
 
     #[track_caller]
     fn expect_log(&self, text: &str) {
-        wait_until(text, || self.router.log().contains(text));
+        wait_until(text, || self.router.has_logged(text));
     }
 
     /// Starts SASL and returns the offered mechanisms.

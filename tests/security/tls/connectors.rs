@@ -52,7 +52,7 @@ fn a_connector_sends_the_host_as_sni() {
 fn form_network(listening: &OsStr, dialing: &OsStr) {
     let (pki, port, clients) = (Pki::new(), free_port(), [free_port(), free_port()]);
     let start = |program: &OsStr, index: usize, sections: String| {
-        let own = format!("router {{\nmode: interior\nid: R{index}\nworkerThreads: 2\n}}\n");
+        let own = format!("router {{\nmode: interior\nid: R{index}\nworkerThreads: 2\nhelloMaxAgeSeconds: 30\n}}\n");
         let plain = format!("listener {{\nhost: 127.0.0.1\nport: {}\n}}\n", clients[index]);
         pki.write(&format!("{index}.conf"), &(own + &plain + &sections));
         Running::start(&mut pki.command(program, &format!("-c {index}.conf")))
@@ -65,7 +65,7 @@ fn form_network(listening: &OsStr, dialing: &OsStr) {
     wait_until("R0 answers through R1 and knows it by its certificate", || {
         output(&mut tool("stat -c -r R0 -t 2")).is_ok_and(|table| table.contains("CN=client,O=Example"))
     });
-    let load = format!("load --quiet --json --count 2000 -t 60 --receiver-bus 127.0.0.1:{}", clients[0]);
+    let load = format!("load --quiet --json --count 2000 -t 60 --patience 60 --receiver-bus 127.0.0.1:{}", clients[0]);
     // qdrouterd releases messages for a new neighbor until its next route computation.
     wait_until("all messages arrive", || {
         let result = json::<Value>(&mut tool(&load)).unwrap();

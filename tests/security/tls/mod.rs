@@ -52,7 +52,7 @@ impl<'a> Server<'a> {
     }
 
     fn expect_log(&self, text: &str) {
-        wait_until(text, || self.router.log().contains(text));
+        wait_until(text, || self.router.has_logged(text));
     }
 }
 

@@ -90,7 +90,7 @@ fn failures_are_logged_at_a_limited_rate() {
     let server = Server::start(&pki, "", "requireSsl: yes");
     wait_until("a count of suppressed lines", || {
         (0..20).for_each(|_| drop(exchange(server.port, b"x")));
-        server.router.log().contains("earlier failures were not logged")
+        server.router.has_logged("earlier failures were not logged")
     });
 }
 

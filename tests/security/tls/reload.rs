@@ -9,7 +9,8 @@ use crate::support::programs::Running;
 fn certificates_rotate_under_load_without_loss() {
     let pki = Pki::new();
     let server = Server::start(&pki, "", MUTUAL);
-    let arguments = format!("load --quiet --json --pairs 4 --rate 2000 --count 6000 {}", as_identity("client"));
+    let arguments =
+        format!("load --quiet --json --patience 60 --pairs 4 --rate 2000 --count 6000 {}", as_identity("client"));
     let mut load = Running::start(&mut server.tool(&arguments));
     wait_until("the load connects", || query(&server.router, "connection").len() > 8 || !load.is_running());
     let mut rotations = 0;

@@ -36,7 +36,7 @@ fn every_message_arrives() {
         let server = Server::start(&pki, protocols, "requireSsl: yes");
         for (count, shape) in [(5000, "--pairs 40"), (500, "--body 5000"), (20, "--body 1000000"), (500, "--requests")]
         {
-            let arguments = format!("load --quiet --json --count {count} {shape} {TRUST}");
+            let arguments = format!("load --quiet --json --patience 60 --count {count} {shape} {TRUST}");
             let figures: Value = json(&mut server.tool(&arguments)).unwrap();
             assert_eq!([&figures["received"], &figures["lost"]], [count, 0], "{shape}");
         }
@@ -107,9 +107,10 @@ fn unfinished_handshakes_count_in_the_memory_limit() {
     // Three records of a ClientHello that announces 60 KiB.
     let record = [&b"\x16\x03\x01\x40\0\x01\0\xf0\0"[..], &[0; 16_380]].concat().repeat(3);
     let (mut sockets, refusal) = (Vec::new(), "reached its memoryLimit");
-    while sockets.len() < 400 && !server.router.log().contains(refusal) {
+    while sockets.len() < 400 && !server.router.has_logged(refusal) {
         let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        socket.write_all(&record).unwrap();
+        // The router may have refused this connection already.
+        let _ = socket.write_all(&record);
         sockets.push(socket);
     }
     server.expect_log(refusal);

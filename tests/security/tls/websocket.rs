@@ -108,6 +108,27 @@ fn the_listeners_frame_limit_applies_inside_a_huge_frame() {
 }
 
 #[test]
+fn an_upgrade_needs_the_encryption_and_certificate_that_the_listener_requires() {
+    let pki = Pki::new();
+    pki.self_signed("other", "/CN=other");
+    let headers = "-H Connection:Upgrade -H Upgrade:websocket -H Sec-WebSocket-Version:13 \
+                   -H Sec-WebSocket-Key:dGhlIHNhbXBsZSBub25jZQ==";
+    let other_ca = format!("{MUTUAL}\ntrustedCertsFile: {}", pki.path("other.pem"));
+    for (attributes, target, reason) in [
+        ("requireSsl: yes", "http", "the peer sent clear text"),
+        ("requireEncryption: yes", "http", "the peer sent clear text"),
+        ("saslMechanisms: EXTERNAL", "https", "peer sent no certificates"),
+        (&other_ca, "--cert client.pem --key client.key https", "not signed by a trusted CA"),
+    ] {
+        let server = Server::start(&pki, "", &format!("http: yes\n{attributes}"));
+        let arguments =
+            format!("-si -m 60 --noproxy * --cacert ca.pem {headers} {target}://127.0.0.1:{}/", server.port);
+        assert_eq!(pki.command("curl", &arguments).output().unwrap().stdout, b"", "{attributes}");
+        server.expect_log(reason);
+    }
+}
+
+#[test]
 fn upgrades_check_origin_and_subprotocol() {
     let pki = Pki::new();
     let server = Server::start(&pki, "", "http: yes\nallowedOrigins: https://a.test, https://b.test:8443");
