@@ -23,15 +23,22 @@ pub fn run(seed: u64) -> usize {
     run_with_edges(seed, 0)
 }
 
-/// Like [`run`], with this many edge routers in addition.
+/// Like [`run`], with this many edge routers in addition. A subscriber on an edge may get a multicast message once per
+/// uplink, because the new interior cannot know what the previous one delivered.
 pub fn run_with_edges(seed: u64, edges: usize) -> usize {
     let mut network = Network::new(seed);
     network.build(edges);
+    // Each edge that lost its uplink, with the number of clients at that time.
+    let mut failovers = Vec::new();
     for _ in 0..network.random.between(0, 8) {
         network.add_random_sender(true);
         let pause = network.random.skewed(1, 1000);
         network.advance(Duration::from_millis(pause));
+        let uplinks = network.links.iter().filter(|link| network.nodes[link.ends[0]].uplink() == Some(link.ends[1]));
+        let uplinks: Vec<_> = uplinks.map(|link| (link.ends[0], link.socket.clone())).collect();
         network.inject_fault();
+        let lost = uplinks.into_iter().filter(|(_, socket)| socket.is_reset());
+        failovers.extend(lost.map(|(edge, _)| (edge, network.clients.len())));
     }
     network.advance(SETTLING);
     let distances = network.distances();
@@ -49,7 +56,7 @@ pub fn run_with_edges(seed: u64, edges: usize) -> usize {
     );
     network.advance(Duration::from_millis(500));
     for sender in 0..network.clients.len() {
-        network.check_deliveries(sender, (sender >= first_settled).then_some(&distances));
+        network.check_deliveries(sender, &failovers, (sender >= first_settled).then_some(&distances));
     }
     network.check_teardown();
     network.clients.iter().map(|client| client.receipts.len()).sum()
@@ -238,18 +245,21 @@ impl Network {
     }
 
     /// Checks one sender's messages. `distances` is given if the network did not change while they were sent.
-    fn check_deliveries(&self, number: usize, distances: Option<&[Vec<u32>]>) {
+    fn check_deliveries(&self, number: usize, failovers: &[(usize, usize)], distances: Option<&[Vec<u32>]>) {
         let Client { behavior: Behavior::Send(sender), router: ingress, outcomes, .. } = &self.clients[number] else {
             return;
         };
         let mut verdicts: BTreeMap<usize, Vec<StateKind>> = BTreeMap::new();
         for client in &self.clients {
             let Behavior::Receive(receiver) = &client.behavior else { continue };
-            let (mut seen, mut latest) = (BTreeSet::new(), BTreeMap::new());
+            let (mut seen, mut latest) = (vec![0; sender.count], BTreeMap::new());
+            let uplinks =
+                1 + failovers.iter().filter(|(edge, clients)| *edge == client.router && number < *clients).count();
             for receipt in client.receipts.iter().filter(|receipt| receipt.sender == number) {
                 let context = (sender, receipt);
                 assert_eq!(client.address.as_ref(), Some(&sender.address));
-                assert!(seen.insert(receipt.sequence), "duplicate: {context:?}");
+                seen[receipt.sequence] += 1;
+                assert!(seen[receipt.sequence] <= uplinks, "duplicate: {context:?}");
                 assert_ne!(sender.aborts, Some(receipt.sequence), "an aborted message arrived");
                 assert_eq!(BTreeSet::from_iter(&receipt.trace).len(), receipt.trace.len(), "loop: {context:?}");
                 assert!(
