@@ -150,12 +150,7 @@ impl Shards {
     }
 
     async fn page(&self, shard: usize, table: Table, from: u32) -> Option<(Page, Details)> {
-        let read = move |dispatch: &mut Dispatch, now| {
-            let page = dispatch.page(table, from, now);
-            let details = dispatch.details(&page.rows);
-            (page, details)
-        };
-        self.call(shard, read).await
+        self.call(shard, move |dispatch, now| dispatch.detailed_page(table, from, now)).await
     }
 
     /// Has a shard make a change; whether it could.
@@ -207,7 +202,10 @@ impl Shards {
         }
         match all {
             Rows::Router(row) => Collected::Router(Rc::from(row), details.router),
-            Rows::Links(rows) => Collected::Links(rows.into(), details.into()),
+            Rows::Links(mut rows) => {
+                details.complete_links(&mut rows);
+                Collected::Links(rows.into(), details.into())
+            }
             Rows::Addresses(mut rows) => {
                 merge_served(&mut rows);
                 Collected::Addresses(rows.into(), details.into())

@@ -2,8 +2,9 @@
 //!
 //! Each page of rows comes with its details. Only rows whose details differ from the default have an entry.
 
-use super::{Dispatch, LinkRow, Rows};
+use super::{Dispatch, LinkRow, Page, Rows, Table};
 use crate::routing::AddressRow;
+use crate::time::Time;
 use std::collections::BTreeMap;
 
 /// Delivery counts that both the router and each address keep.
@@ -63,6 +64,8 @@ pub(crate) struct Details {
     pub addresses: BTreeMap<String, AddressDetails>,
     /// By link number.
     pub links: BTreeMap<u64, LinkDetails>,
+    /// The parts of anonymous senders on the shards that own their destinations.
+    relays: Vec<LinkRow>,
 }
 
 impl Details {
@@ -75,8 +78,28 @@ impl Details {
         router.link_routes = router.link_routes.max(other.router.link_routes);
         router.auto_links = router.auto_links.max(other.router.auto_links);
         self.links.extend(other.links);
+        self.relays.extend(other.relays);
         for (key, address) in other.addresses {
             self.addresses.entry(key).and_modify(|known| known.traffic.add(&address.traffic)).or_insert(address);
+        }
+    }
+
+    /// Adds to each anonymous sender's row what only other shards know. Call it once all pages are merged.
+    pub(crate) fn complete_links(&mut self, rows: &mut [LinkRow]) {
+        let key = |row: &LinkRow| (row.connection, row.routing.port.link);
+        let mut relays = std::mem::take(&mut self.relays);
+        relays.sort_unstable_by_key(key);
+        for row in rows {
+            let (link, total) = (key(row), &mut row.routing);
+            let first = relays.partition_point(|relay| key(relay) < link);
+            for LinkRow { routing: part, .. } in relays[first..].iter().take_while(|relay| key(relay) == link) {
+                total.undelivered += part.undelivered;
+                total.unsettled += part.unsettled;
+                total.counters.dropped_presettled += part.counters.dropped_presettled;
+                total.counters.delayed_1s += part.counters.delayed_1s;
+                total.counters.delayed_10s += part.counters.delayed_10s;
+                total.counters.stuck += part.counters.stuck;
+            }
         }
     }
 
@@ -91,10 +114,11 @@ impl Details {
 }
 
 impl Dispatch {
-    /// Returns the details of rows that [`Dispatch::page`] has just returned.
-    pub(crate) fn details(&self, rows: &Rows) -> Details {
+    /// As [`Dispatch::page`], with the details of the rows.
+    pub(crate) fn detailed_page(&mut self, table: Table, from: u32, now: Time) -> (Page, Details) {
         let mut details = Details::default();
-        match rows {
+        let page = self.page_and_relays(table, from, now, &mut details.relays);
+        match &page.rows {
             Rows::Router(_) => {
                 details.router = self.router_details();
                 self.add_link_route_details(&mut details.router);
@@ -114,7 +138,7 @@ impl Dispatch {
             }
             Rows::Connections(_) => {}
         }
-        details
+        (page, details)
     }
 
     fn broker_traffic(&self, address: Option<crate::ids::AddressId>) -> Traffic {

@@ -75,9 +75,20 @@ pub struct LinkRow {
     pub routing: routing::LinkRow,
 }
 
+impl LinkRow {
+    fn is_anonymous_sender(&self) -> bool {
+        self.routing.address.is_none() && self.routing.credit_window.is_some() && !self.routing.is_ended
+    }
+}
+
 impl Dispatch {
     /// The page of a table that begins at `from`: 0, or what the page before it said.
     pub fn page(&mut self, table: Table, from: u32, now: Time) -> Page {
+        self.page_and_relays(table, from, now, &mut Vec::new())
+    }
+
+    /// As [`Dispatch::page`]. Adds this shard's parts of other shards' anonymous senders to `relays`.
+    pub(super) fn page_and_relays(&mut self, table: Table, from: u32, now: Time, relays: &mut Vec<LinkRow>) -> Page {
         match table {
             Table::Router => Page { rows: Rows::Router(Box::new(self.router_row())), next: None },
             Table::Addresses => {
@@ -86,7 +97,10 @@ impl Dispatch {
             }
             Table::Links => {
                 let (rows, next) = self.router.link_rows(from, PAGE_SLOTS, now);
-                Page { rows: Rows::Links(rows.into_iter().filter_map(|row| self.link_row(row)).collect()), next }
+                Page {
+                    rows: Rows::Links(rows.into_iter().filter_map(|row| self.link_row(row, relays)).collect()),
+                    next,
+                }
             }
             Table::Connections => {
                 let (rows, next) = self.connection_rows(from, PAGE_SLOTS, now);
@@ -120,15 +134,19 @@ impl Dispatch {
     }
 
     /// A link that outlives its connection has neither its number nor its name. None: it is another shard's to show.
-    fn link_row(&self, mut routing: routing::LinkRow) -> Option<LinkRow> {
+    fn link_row(&self, mut routing: routing::LinkRow, relays: &mut Vec<LinkRow>) -> Option<LinkRow> {
         self.complete_router_link_row(&mut routing);
         self.complete_edge_link_row(&mut routing);
         let port = routing.port;
         let number = self.link_number(routing.id);
         self.describe_routed_link(&mut routing);
         if let Some(proxy) = self.proxies.get(port.connection) {
-            let (connection, name) = (proxy.number(), proxy.link_name(port.link)?.to_owned());
-            return Some(LinkRow { number, connection, name, routing });
+            let row = LinkRow { number, connection: proxy.number(), name: String::new(), routing };
+            let Some(name) = proxy.link_name(port.link) else {
+                relays.extend(row.is_anonymous_sender().then_some(row));
+                return None;
+            };
+            return Some(LinkRow { name: name.to_owned(), ..row });
         }
         let peer = self.peers.get(port.connection.index as usize).and_then(Option::as_deref);
         let peer = peer.filter(|peer| peer.id == port.connection);

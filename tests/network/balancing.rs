@@ -128,6 +128,29 @@ fn an_incoming_router_link_counts_the_deliveries_of_all_shards() {
 }
 
 #[test]
+fn an_anonymous_link_counts_the_deliveries_of_all_shards() {
+    for shards in [1, 3] {
+        let (node, mut clients) = (Node::start(Ringway(shards), "standalone", "A", ""), Clients::default());
+        let sender = clients.sender(node.port, None);
+        for number in 0..12 {
+            let address = format!("work.{number}");
+            let receiver = clients.receiver(node.port, Some(&address), 2);
+            clients[receiver].is_stalled = true;
+            clients.queue(sender, Some(&address), 3);
+        }
+        clients.until("all are sent", |clients| clients[sender].queue.is_empty());
+        clients[sender].sends_settled = true;
+        (0..10).for_each(|number| clients.queue(sender, Some(&format!("nobody.{number}")), 1));
+        let has_counts = |link: &serde_json::Value| {
+            let count = |name: &str| link[name].as_u64().unwrap();
+            // A waiting message moves from undelivered to unsettled when it enters its destination's backlog.
+            (count("unsettledCount") + count("undeliveredCount"), count("droppedPresettledCount")) == (36, 10)
+        };
+        clients.until("one link shows them all", |_| node.query("router.link").iter().any(has_counts));
+    }
+}
+
+#[test]
 #[ignore = "long"]
 fn a_gigabyte_stream_holds_up_nothing() {
     let [a, b, c] = line();

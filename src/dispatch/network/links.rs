@@ -313,7 +313,6 @@ impl Dispatch {
             row.address = neighbor.control.has_link(link).then(|| "Lqdhello".to_owned());
         } else {
             (row.direction, row.credit_available) = (Direction::Incoming, engine.link_credit(link));
-            row.unsettled = engine.link_unsettled(link).saturating_sub(row.undelivered);
         }
     }
 
