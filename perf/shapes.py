@@ -37,6 +37,7 @@ SHAPES = {
     "annotated": Shape("stripAnnotations: no", setup=Setup(annotations=True)),
     "jms": Shape("JMS headers and annotations", "--jms"),
     "credit-10": Shape("Credit 10", "--credit 10", relay=True),
+    "4-kb": Shape("4 kB bodies", "--body 4000", relay=True),
     "1-mb": Shape("1 MB bodies, credit 10", "--body 1000000 --credit 10", relay=True),
     "anonymous": Shape("Anonymous sender, 1,000 addresses", "--anonymous --links 1000"),
     "links": Shape("100 links per connection, two threads", "--links 100", Setup(threads=2)),
