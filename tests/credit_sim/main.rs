@@ -1,5 +1,6 @@
 //! Senders' credit under a small simulation: who gets through how much, and what the router holds.
 
+mod fan_in;
 mod model;
 mod seeds;
 
