@@ -58,6 +58,8 @@ pub struct ReceiveBuffers {
     least: u16,
     target: u16,
     calm_turns: u32,
+    /// `target` was raised in this iteration.
+    has_grown: bool,
     /// The chunk that isn't on offer, and how many bytes of it are filled.
     own: Option<(Chunk, usize)>,
     /// Bounds what one event-loop iteration receives.
@@ -112,6 +114,7 @@ impl ReceiveBuffers {
             least: 0,
             target: 0,
             calm_turns: 0,
+            has_grown: false,
             own: None,
         }
     }
@@ -166,6 +169,10 @@ impl ReceiveBuffers {
 
     /// A receive found nothing on offer: offer more from now on.
     pub fn exhausted(&mut self) {
+        // Every readable socket reports the same shortage, so double once per iteration.
+        if std::mem::replace(&mut self.has_grown, true) {
+            return;
+        }
         // On offer is in use: of a small memory limit only a part.
         let most = self.bytes_max / self.pool.chunk_bytes();
         self.target = (self.target * 2).min(most.clamp(self.least.into(), ENTRIES.into()) as u16);
@@ -175,7 +182,7 @@ impl ReceiveBuffers {
     /// Offers chunks up to the target.
     #[inline]
     pub fn refill(&mut self) {
-        self.bytes_received = 0;
+        (self.bytes_received, self.has_grown) = (0, false);
         self.calm_turns += 1;
         if self.calm_turns >= CALM_TURNS {
             self.target = (self.target / 2).max(self.least);
@@ -220,5 +227,21 @@ impl Drop for ReceiveBuffers {
         }
         // SAFETY: allocated with this layout; the kernel no longer has it.
         unsafe { dealloc(self.entries.as_ptr().cast(), layout()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shortage_that_many_sockets_report_doubles_the_buffers_once() {
+        let mut buffers = ReceiveBuffers::unregistered(crate::engine::Settings::default().memory);
+        buffers.target = 4;
+        for expected in [8, 16] {
+            (0..20).for_each(|_| buffers.exhausted());
+            buffers.refill();
+            assert_eq!(buffers.offered.iter().flatten().count(), expected);
+        }
     }
 }
