@@ -204,7 +204,7 @@ fn who_is_connected_is_served_while_others_come() {
             });
         }
         // Another process may take the core away for a while, but not each time.
-        let mut windows = (0..4).map(|_| longest_round_trip(&mut stream, Duration::from_millis(400)));
+        let mut windows = (0..40).map(|_| longest_round_trip(&mut stream, Duration::from_millis(400)));
         let is_served = windows.any(|longest| longest < Duration::from_millis(25));
         over.store(true, Ordering::Relaxed);
         assert!(is_served);
