@@ -1,6 +1,6 @@
 //! The task that conducts one connection's login.
 
-use super::{entropy, Passwords};
+use super::{entropy, pace, Passwords};
 use crate::control::management::Management;
 use crate::control::password;
 use crate::dispatch::{AccessEvent, Conversation, Dispatch, SaslMessage};
@@ -9,6 +9,7 @@ use crate::log::{Level, Module};
 use crate::security::{ClientExchange, Login, PasswordCheck, Reply};
 use std::future::Future;
 use std::rc::Rc;
+use std::time::Duration;
 use tokio::sync::mpsc;
 use zeroize::Zeroizing;
 
@@ -94,6 +95,12 @@ impl Party {
         }
     }
 
+    /// Returns a counter that changes while the connection's shard carries messages.
+    async fn deliveries(&self) -> Option<u64> {
+        let shards = &self.management.shards;
+        shards.call(usize::from(self.shard.0), |dispatch, _| dispatch.deliveries_in + dispatch.deliveries_out).await
+    }
+
     async fn check_password(&mut self) -> Result<(), String> {
         let management = self.management.clone();
         let auth = &management.services.auth;
@@ -101,13 +108,19 @@ impl Party {
         loop {
             let message = self.receive().await?;
             let turn = self.unless_gone(auth.checks.enter()).await?;
+            let mut pause = Duration::ZERO;
             let reply = match &auth.passwords {
                 Passwords::File { users, .. } => {
                     let entropy = entropy().map_err(|error| error.to_string())?;
                     let new = || PasswordCheck::new(&message.mechanism, users.borrow().clone(), entropy);
                     let mut current = check.take().unwrap_or_else(new);
+                    // With SCRAM, the client does the hashing.
+                    let before = if message.mechanism == "PLAIN" { self.deliveries().await } else { None };
                     let step = move || (current.step(message.data.as_deref().map(Vec::as_slice)), current);
-                    let (reply, current) = blocking(step).await?;
+                    let ((reply, current), cpu) = blocking(|| pace::timed(step)).await?;
+                    if before.is_some() && self.deliveries().await != before {
+                        pause = pace::pause(cpu, management.shards.len());
+                    }
                     check = Some(current);
                     reply
                 }
@@ -117,8 +130,12 @@ impl Party {
                 }
                 Passwords::None => return Err("no passwords are configured".to_owned()),
             };
+            let is_over = self.reply(reply).await;
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
+            }
             drop(turn);
-            if self.reply(reply).await {
+            if is_over {
                 return Ok(());
             }
         }

@@ -5,6 +5,7 @@
 
 mod conversation;
 mod cyrus;
+mod pace;
 mod queue;
 mod remote;
 
