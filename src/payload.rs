@@ -18,6 +18,7 @@ use crate::memory::Memory;
 use smallvec::SmallVec;
 use std::alloc::{alloc, dealloc, handle_alloc_error, Layout};
 use std::cell::{Cell, RefCell};
+use std::mem::ManuallyDrop;
 use std::ptr::NonNull;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -44,6 +45,16 @@ struct Header {
 }
 
 const _: () = assert!(std::mem::size_of::<Header>() <= DATA_OFFSET);
+
+/// Asks the processor to load a cache line. Does nothing except on x86-64.
+#[inline(always)]
+pub(crate) fn prefetch(_address: *const u8) {
+    #[cfg(target_arch = "x86_64")]
+    // SAFETY: SSE is part of x86-64, and a prefetch does not fault on any address.
+    unsafe {
+        std::arch::x86_64::_mm_prefetch(_address.cast(), std::arch::x86_64::_MM_HINT_T0)
+    }
+}
 
 fn layout(capacity: usize) -> Layout {
     // Capacity is bounded by u32, so the sum can't overflow on the 64-bit targets that this router runs on.
@@ -322,13 +333,36 @@ impl std::fmt::Debug for Range {
 /// A message's bytes, or some of them: ranges in order. Of many, those in front may be empty, since they were taken off.
 #[derive(Default, Debug)]
 pub struct Payload {
-    ranges: SmallVec<[Range; 1]>,
+    ranges: ManuallyDrop<SmallVec<[Range; 1]>>,
+}
+
+impl Drop for Payload {
+    /// `SmallVec` drops through a call and a loop, which costs several times as much for the usual zero or one range.
+    #[inline(always)]
+    fn drop(&mut self) {
+        if self.ranges.spilled() {
+            self.drop_spilled();
+        } else {
+            self.ranges.pop();
+        }
+    }
 }
 
 impl Payload {
     #[inline]
     pub fn new() -> Payload {
-        Payload { ranges: SmallVec::new() }
+        Payload::default()
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn drop_spilled(&mut self) {
+        *self.ranges = SmallVec::new();
+    }
+
+    #[inline]
+    fn into_ranges(mut self) -> impl Iterator<Item = Range> {
+        std::mem::take(&mut *self.ranges).into_iter()
     }
 
     pub fn copied(bytes: &[u8]) -> Payload {
@@ -370,7 +404,7 @@ impl Payload {
         if self.ranges.is_empty() {
             *self = more;
         } else {
-            more.ranges.into_iter().for_each(|range| self.push(range));
+            more.into_ranges().for_each(|range| self.push(range));
         }
     }
 
@@ -434,7 +468,7 @@ impl Payload {
     /// A copy in one piece, for tests and slow paths.
     pub fn to_vec(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.len());
-        for range in &self.ranges {
+        for range in self.ranges() {
             bytes.extend_from_slice(range.as_slice());
         }
         bytes
@@ -446,7 +480,7 @@ impl Clone for Payload {
     fn clone(&self) -> Payload {
         match self.ranges() {
             // `SmallVec` clones through an iterator, which costs several times as much.
-            [range] => Payload { ranges: SmallVec::from_buf([range.clone()]) },
+            [range] => Payload { ranges: ManuallyDrop::new(SmallVec::from_buf([range.clone()])) },
             _ => Payload { ranges: self.ranges.clone() },
         }
     }
@@ -458,7 +492,7 @@ impl From<Range> for Payload {
         if range.is_empty() {
             return Payload::new();
         }
-        Payload { ranges: SmallVec::from_buf([range]) }
+        Payload { ranges: ManuallyDrop::new(SmallVec::from_buf([range])) }
     }
 }
 
@@ -540,7 +574,7 @@ impl Packer {
             *payload = more;
             return;
         }
-        for range in more.ranges {
+        for range in more.into_ranges() {
             if range.len() >= SHORT_BYTES {
                 // Nothing will be joined with the short ones in front of it any more.
                 self.join_short(payload, 2);
