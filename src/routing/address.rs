@@ -135,7 +135,8 @@ impl Address {
     #[inline]
     pub fn is_at_rest(&self) -> bool {
         let waits = self.treatment == Treatment::Multicast || !self.waiting.is_empty() && !self.candidates.is_empty();
-        let is_timed = self.timer.is_some() && !self.timer_due;
+        // Anonymous senders' deliveries start no timer.
+        let is_timed = (self.timer.is_some() || self.senders.is_empty()) && !self.timer_due;
         !waits && !self.has_hops() && self.drains == 0 && is_timed && self.credit.is_content()
     }
 

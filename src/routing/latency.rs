@@ -17,6 +17,7 @@ const DIGITS: u8 = 1;
 const RUNS: usize = 16;
 
 /// So many deliveries, one after another, that took so long.
+#[derive(Default)]
 struct Run {
     age_nanoseconds: u64,
     count: u32,
@@ -25,8 +26,10 @@ struct Run {
 /// Times of one address. Without a delivery it takes no memory of its own.
 #[derive(Default)]
 pub struct Latency {
-    /// What isn't in the histogram yet. The last one may go on.
+    /// What isn't in the histogram yet.
     runs: Vec<Run>,
+    /// The run that may go on, or an empty one. It is inline, so that recording reads no other cache line.
+    last: Run,
     kept: Option<Box<Kept>>,
 }
 
@@ -91,20 +94,21 @@ impl Latency {
     /// So many deliveries took so long.
     #[inline]
     pub fn record_run(&mut self, age_nanoseconds: u64, count: u32, now: Time, all: &mut Spread) {
-        match self.runs.last_mut() {
-            Some(run) if run.age_nanoseconds == age_nanoseconds && run.count <= RUN_MAX => run.count += count,
-            _ => {
-                if self.runs.len() == RUNS {
-                    self.flush(now, all);
-                }
-                self.runs.push(Run { age_nanoseconds, count });
+        if self.last.count > 0 && (self.last.age_nanoseconds != age_nanoseconds || self.last.count > RUN_MAX) {
+            self.runs.push(std::mem::take(&mut self.last));
+            if self.runs.len() == RUNS {
+                self.flush(now, all);
             }
         }
+        self.last = Run { age_nanoseconds, count: self.last.count + count };
     }
 
     /// Ends the runs: what was recorded is in the histogram and in `all`.
     #[cold]
     pub fn flush(&mut self, now: Time, all: &mut Spread) {
+        if self.last.count > 0 {
+            self.runs.push(std::mem::take(&mut self.last));
+        }
         if self.runs.is_empty() {
             return;
         }

@@ -80,7 +80,8 @@ const AREA: &str = "0";
 /// left as they are.
 pub fn normalise(text: &str) -> &str {
     let mut rest = text;
-    if let Some(colon) = text.find(':') {
+    // Most addresses have no colon, and `contains` finds that out faster than `find`.
+    if let Some(colon) = text.as_bytes().contains(&b':').then(|| text.find(':')).flatten() {
         let scheme = &text.as_bytes()[..colon];
         let is_scheme = scheme.first().is_some_and(u8::is_ascii_alphabetic)
             && scheme.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'-' | b'.'));

@@ -271,7 +271,7 @@ impl Router {
         while let Some(Reverse((at, id))) = self.timers.peek().copied().filter(|Reverse((at, _))| *at <= now) {
             self.timers.pop();
             if let Some(address) = self.addresses.get_mut(id).filter(|address| address.timer == Some(at)) {
-                address.timer = None;
+                (address.timer, address.timer_due) = (None, true);
                 address.credit.tick(now);
                 self.push_work(id);
             }

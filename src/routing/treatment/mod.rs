@@ -38,6 +38,8 @@ pub struct Candidates {
     /// By candidate.
     links: Vec<LinkId>,
     with_room: u32,
+    /// The XOR of the links that have room. If there is only one, it is that link.
+    only: LinkId,
 }
 
 impl Candidates {
@@ -48,7 +50,7 @@ impl Candidates {
                 Order::Rotation { ring: Lists::new(), free: Vec::new(), next: 0 }
             }
         };
-        Candidates { order, links: Vec::new(), with_room: 0 }
+        Candidates { order, links: Vec::new(), with_room: 0, only: LinkId { index: 0, generation: 0 } }
     }
 
     /// A consumer attached; it has no room yet.
@@ -86,6 +88,9 @@ impl Candidates {
             return;
         }
         self.with_room = if room { self.with_room + 1 } else { self.with_room - 1 };
+        let link = self.links[candidate.0 as usize];
+        self.only.index ^= link.index;
+        self.only.generation ^= link.generation;
         match &mut self.order {
             Order::Rotation { ring, .. } => ring.place(room.then_some(RING), candidate.0),
             Order::Balanced(balanced) => balanced.local_room(LocalSlot(candidate.0), room),
@@ -137,8 +142,17 @@ impl Candidates {
     /// The same, and how many of `count` deliveries that are here go there in a row, as long as nothing else changes.
     #[inline]
     pub fn best_run(&self, count: u32) -> Option<(LinkId, u32)> {
+        debug_assert!(self.with_room != 1 || self.best() == Some(self.only));
+        match self.with_room {
+            0 => None,
+            1 => Some((self.only, u32::MAX)),
+            _ => self.best_of_several(count),
+        }
+    }
+
+    #[inline(never)]
+    fn best_of_several(&self, count: u32) -> Option<(LinkId, u32)> {
         let balanced = match &self.order {
-            _ if self.with_room == 1 => return Some((self.best()?, u32::MAX)),
             Order::Rotation { .. } => return Some((self.best()?, 1)),
             Order::Balanced(balanced) => balanced,
         };
