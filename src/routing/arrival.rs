@@ -17,6 +17,7 @@ use crate::routing::output::Output;
 use crate::routing::router::{Arrival, Router};
 use crate::routing::settings::Treatment;
 use crate::routing::settle;
+use crate::run::Arrived;
 use crate::sabotage::Sabotage;
 use crate::time::Time;
 
@@ -185,6 +186,23 @@ impl Router {
         if address.drains > 0 && address.gets_work() {
             self.work.push_back(id);
         }
+    }
+
+    /// Charges a batch that waits to its anonymous sender's credit, and records its path.
+    pub(super) fn count_anonymous(&mut self, link: LinkId, address: AddressId, items: &[Arrived]) -> Option<()> {
+        let sender = self.links.get_mut(link)?.sender_mut()?;
+        let fixed = sender.fixed.as_mut()?;
+        fixed.arrived_run(items.len() as u32);
+        if fixed.unused() == 0 {
+            sender.activity.dry_since = self.now;
+        }
+        if let Some(path) = sender.envelope().path {
+            items.iter().for_each(|item| self.network.set_path(item.delivery.index, path));
+            self.addresses.get_mut(address)?.transit.received += items.len() as u64;
+            self.network.transit.received += items.len() as u64;
+        }
+        self.mark_dirty(link);
+        Some(())
     }
 
     /// A new delivery and its address.

@@ -11,7 +11,7 @@
 use crate::ids::{AddressId, DeliveryId, LinkId, SessionNumber, WireDelivery, ELSEWHERE};
 use crate::memory::Memory;
 use crate::outcome::{State, StateKind};
-use crate::payload::Payload;
+use crate::payload::{prefetch, Payload};
 use crate::routing::direct::Inlet;
 use crate::run::Arrived;
 use crate::time::Time;
@@ -26,6 +26,9 @@ pub const NONE: Slot = u32::MAX;
 /// Bytes of encodings that messages' outcomes keep, each as if it were nobody else's. Beyond, the kind alone is kept: rejected
 /// without its error is still rejected.
 pub const OUTCOME_BYTES_MAX: usize = 1024 * 1024;
+
+/// How many records ahead of its use one is prefetched.
+pub const PREFETCH_DISTANCE: usize = 4;
 
 /// Records that are counted in the account at once.
 const COUNTED_STEP: u32 = 64;
@@ -407,11 +410,85 @@ impl Deliveries {
         (self.records.len() - 1) as Slot
     }
 
+    /// Starts to load a record into the cache. With many deliveries in the router, few records are there. Any number is valid.
+    #[inline(always)]
+    pub fn prefetch(&self, slot: Slot) {
+        let record = self.records.as_ptr().wrapping_add(slot as usize).cast::<u8>();
+        prefetch(record);
+        prefetch(record.wrapping_add(64));
+    }
+
+    #[inline(always)]
+    fn prefetch_free(&self) {
+        if let Some(slot) = self.free.get(self.free.len().wrapping_sub(PREFETCH_DISTANCE)) {
+            self.prefetch(*slot);
+        }
+    }
+
+    /// Makes a waiting record for one of a batch, at the end of its sender's list, and gives the item its id. The caller sets
+    /// the flags and the payload.
+    #[inline(always)]
+    pub fn insert_arrival(
+        &mut self,
+        kind: Kind,
+        inlet: &Inlet,
+        address: AddressId,
+        item: &mut Arrived,
+        by_sender: &mut List,
+        now: Time,
+    ) -> Slot {
+        let slot = self.insert(kind, Stage::Waiting, now);
+        item.delivery = self.id(slot);
+        let record = &mut self[slot];
+        (record.in_link, record.address) = (inlet.link, address);
+        record.in_wire = WireDelivery { session: inlet.session, delivery_id: item.delivery_id };
+        record.message_format = inlet.message_format;
+        (record.bytes, record.unreleased) = (item.bytes.into(), item.bytes);
+        self.push_back(By::Sender, by_sender, slot);
+        slot
+    }
+
+    /// Makes a waiting copy of a multicast message, at the end of a consumer's queue.
+    #[inline(always)]
+    pub fn insert_copy(&mut self, message: Slot, out_link: LinkId, queue: &mut List) {
+        let copy = self.insert(Kind::Copy, Stage::Waiting, self[message].arrived);
+        let Ok([from, record]) = self.records.get_disjoint_mut([message as usize, copy as usize]) else {
+            unreachable!("a live record is not in the free list")
+        };
+        record.set_parent(message);
+        (record.out_link, record.address) = (out_link, from.address);
+        (record.bytes, record.message_format) = (from.bytes, from.message_format);
+        record.flags = from.flags & (SETTLED | PRESETTLED | COMPLETE) | DEPTH;
+        record.unreleased = from.payload.len() as u32;
+        record.payload = from.payload.clone();
+        from.unsent += 1;
+        let mut copies = from.copies;
+        self.push_back(By::Sender, &mut copies, copy);
+        self[message].copies = copies;
+        self.push_back(By::Consumer, queue, copy);
+    }
+
+    /// Frees a copy that is in no consumer's list. Returns whether it was its message's last.
+    #[inline(always)]
+    pub fn remove_copy(&mut self, copy: Slot) -> bool {
+        let message = self[copy].parent();
+        if self[message].top() != NONE {
+            self[copy].unreleased = 0;
+            self.leave_order(copy);
+        }
+        let mut copies = self[message].copies;
+        self.unlink(By::Sender, &mut copies, copy);
+        self[message].copies = copies;
+        self.remove(copy);
+        copies.is_empty()
+    }
+
     /// A fresh record, all fields empty.
     #[inline]
     pub fn insert(&mut self, kind: Kind, stage: Stage, arrived: Time) -> Slot {
         self.count(1);
         let slot = self.free.pop().unwrap_or_else(|| self.grow());
+        self.prefetch_free();
         let record = &mut self.records[slot as usize];
         record.address = NO_ADDRESS;
         record.in_link = NO_LINK;
@@ -462,6 +539,7 @@ impl Deliveries {
             last = (slot, slot);
         }
         self.free.truncate(kept);
+        self.prefetch_free();
         self.append(By::Sender, by_sender, first, last.0, items.len());
         self.append(By::Consumer, by_consumer, first, last.1, items.len());
         bytes
@@ -604,7 +682,7 @@ impl Deliveries {
 
     /// Takes records out that are freed next. Those that are neighbours in the list go together.
     #[inline(always)]
-    fn unlink_run(&mut self, by: By, list: &mut List, slots: impl ExactSizeIterator<Item = Slot>) {
+    pub fn unlink_run(&mut self, by: By, list: &mut List, slots: impl ExactSizeIterator<Item = Slot>) {
         list.len -= slots.len() as u32;
         let mut slots = slots.peekable();
         while let Some(slot) = slots.next() {

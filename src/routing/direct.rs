@@ -12,7 +12,7 @@
 use crate::ids::{AddressId, ConnectionId, LinkId, Port, SessionNumber};
 use crate::outcome::StateKind;
 use crate::routing::address::Address;
-use crate::routing::delivery::{Stage, DEPTH, OPEN, PRESETTLED, SETTLED};
+use crate::routing::delivery::{Stage, DEPTH, OPEN, PREFETCH_DISTANCE, PRESETTLED, SETTLED};
 use crate::routing::link::End;
 use crate::routing::network::Label;
 use crate::routing::router::Router;
@@ -180,6 +180,9 @@ impl Router {
             return None;
         }
         let (count, bytes) = self.match_run(items);
+        if let Some(ahead) = items.get(count + PREFETCH_DISTANCE) {
+            self.deliveries.prefetch(ahead.delivery.index);
+        }
         let items = &items[..count];
         let record = &self.deliveries[items.first()?.delivery.index];
         let (is_awaited, out_link) = (record.is(OPEN), record.out_link);

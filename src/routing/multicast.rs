@@ -5,12 +5,12 @@
 //! The sender's outcome is the highest of the copies', once all have one: rejected before accepted before others
 //! before modified before released.
 
-use crate::ids::LinkId;
+use crate::ids::{AddressId, LinkId};
 use crate::outcome::{State, StateKind};
 use crate::payload::Payload;
 use crate::routing::address::Address;
-use crate::routing::delivery::{By, Kind, List, Slot, Stage, NONE};
-use crate::routing::delivery::{COMPLETE, CUT, DEPTH, OPEN, OUT_SETTLED, PRESETTLED, SENT, SETTLED};
+use crate::routing::delivery::{By, Slot, Stage, NONE};
+use crate::routing::delivery::{COMPLETE, CUT, OPEN, OUT_SETTLED, PRESETTLED, SENT};
 use crate::routing::router::Router;
 use crate::routing::settle::is_outcome;
 use crate::sabotage::Sabotage;
@@ -32,53 +32,66 @@ fn rank(kind: StateKind) -> u8 {
 impl Router {
     /// Makes a message's copies.
     pub(super) fn fan_out(&mut self, message: Slot) {
-        let id = self.deliveries[message].address;
-        let mut is_packed = false;
-        let (path, source) = (self.path_of(message), self.source_of(message));
-        let consumers = self.addresses.get(id).map_or(0, |address| address.consumers.len());
-        self.steps += STEPS_A_COPY * consumers as u64;
         let record = &mut self.deliveries[message];
         record.stage = Stage::Assigned;
-        let mut payload = std::mem::take(&mut record.payload);
         if !record.is(COMPLETE | CUT) {
             self.note_under_way(message);
         }
+        self.fan_out_all(&[message]);
+    }
+
+    /// Makes the copies of assigned messages that have the same sender, address, path and flags.
+    pub(super) fn fan_out_all(&mut self, messages: &[Slot]) {
+        let Some(&first) = messages.first() else { return };
+        let id = self.deliveries[first].address;
+        let mut is_packed = false;
+        let (path, source) = (self.path_of(first), self.source_of(first));
+        let consumers = self.addresses.get(id).map_or(0, |address| address.consumers.len());
+        self.steps += STEPS_A_COPY * (consumers * messages.len()) as u64;
         for at in 0..consumers {
-            let Some(link_id) = self.addresses.get(id).map(|address| address.consumers[at]) else { break };
-            let Some(link) = self.links.get_mut(link_id) else { continue };
-            let Some(consumer) = link.consumer() else { continue };
             let Some(address) = self.addresses.get_mut(id) else { break };
+            let link_id = address.consumers[at];
+            let Some(consumer) = self.links.get(link_id).and_then(|link| link.consumer()) else { continue };
             let is_hop = consumer.is_hop;
             let Some(targets) =
                 address.copy_targets(link_id, consumer.is_transit(), path).filter(|_| !consumer.would_echo(source))
             else {
-                address.credit.consumer_missed(consumer.slot);
+                messages.iter().for_each(|_| address.credit.consumer_missed(consumer.slot));
                 continue;
             };
             if self.backlogs.skips_subscribers() && !address.credit.is_active(consumer.slot) {
-                self.count_missed(link_id, message);
+                messages.iter().for_each(|message| self.count_missed(link_id, *message));
                 continue;
             }
             if at > 0 && self.settings.sabotage.meets(Sabotage::MissCopy, self.totals.deliveries as u32) {
                 continue;
             }
             if consumer.backlog.is_open() && !std::mem::replace(&mut is_packed, true) {
-                self.pack_for_backlog(&mut payload);
+                for &message in messages {
+                    let mut payload = std::mem::take(&mut self.deliveries[message].payload);
+                    self.pack_for_backlog(&mut payload);
+                    self.deliveries[message].payload = payload;
+                }
             }
-            self.make_copy(message, link_id, payload.clone());
+            self.make_copies(messages, id, link_id);
             if is_hop {
-                self.network.set_targets(self.deliveries[message].copies.tail, targets);
+                for &message in messages {
+                    self.network.set_targets(self.deliveries[message].copies.tail, targets);
+                }
             }
         }
         if let Some(address) = self.addresses.get_mut(id) {
-            address.credit.copied();
+            messages.iter().for_each(|_| address.credit.copied());
         }
         self.push_work(id);
-        if self.deliveries[message].copies.is_empty() {
-            // Nobody takes it: the sender may try again, or nobody minds.
-            self.turn_away(message, State::RELEASED);
-        } else {
-            self.settle_past_stalled(message);
+        for &message in messages {
+            self.deliveries[message].payload = Payload::new();
+            if self.deliveries[message].copies.is_empty() {
+                // Nobody takes it: the sender may try again, or nobody minds.
+                self.turn_away(message, State::RELEASED);
+            } else {
+                self.settle_past_stalled(message);
+            }
         }
     }
 
@@ -108,31 +121,16 @@ impl Router {
         self.log_loss(self.deliveries[message].address, super::backlog::Loss::Missed);
     }
 
-    fn make_copy(&mut self, message: Slot, link_id: LinkId, payload: Payload) {
-        let copy = self.deliveries.insert(Kind::Copy, Stage::Waiting, self.deliveries[message].arrived);
-        let from = &self.deliveries[message];
-        let (address_id, bytes, message_format) = (from.address, from.bytes, from.message_format);
-        let flags = from.flags & (SETTLED | PRESETTLED | COMPLETE) | DEPTH;
-        let record = &mut self.deliveries[copy];
-        record.set_parent(message);
-        record.address = address_id;
-        record.bytes = bytes;
-        record.unreleased = payload.len() as u32;
-        record.message_format = message_format;
-        record.payload = payload;
-        record.flags = flags;
-        let mut copies = std::mem::replace(&mut self.deliveries[message].copies, List::EMPTY);
-        self.deliveries.push_back(By::Sender, &mut copies, copy);
-        self.deliveries[message].copies = copies;
-        self.deliveries[message].unsent += 1;
-        if let Some(Address { depth, rest, .. }) = self.addresses.get_mut(address_id) {
-            depth.added(1, bytes, |edge| self.edges.raise(rest.clone(), edge));
-        }
+    fn make_copies(&mut self, messages: &[Slot], address_id: AddressId, link_id: LinkId) {
+        let Some(Address { depth, rest, .. }) = self.addresses.get_mut(address_id) else { return };
         let Some(consumer) = self.links.get_mut(link_id).and_then(|link| link.consumer_mut()) else { return };
         let is_first = consumer.queue.is_empty();
-        self.deliveries.push_back(By::Consumer, &mut consumer.queue, copy);
-        self.deliveries[copy].out_link = link_id;
-        self.queued(copy);
+        for &message in messages {
+            depth.added(1, self.deliveries[message].bytes, |edge| self.edges.raise(rest.clone(), edge));
+            self.deliveries.insert_copy(message, link_id, &mut consumer.queue);
+        }
+        let last = consumer.queue.tail;
+        self.queued(last);
         if is_first {
             self.refresh(link_id);
         }
@@ -289,6 +287,7 @@ impl Router {
     }
 
     /// A copy of a message is wholly sent, or never will be.
+    #[inline(always)]
     pub(super) fn copy_is_out(&mut self, message: Slot) {
         let record = &mut self.deliveries[message];
         record.unsent -= 1;
@@ -308,20 +307,21 @@ impl Router {
             // A consumer that is sent settled copies takes them.
             self.rank_settled(copy);
         }
-        self.deliveries.leave_order(copy);
-        let mut copies = std::mem::replace(&mut self.deliveries[message].copies, List::EMPTY);
-        self.deliveries.unlink(By::Sender, &mut copies, copy);
-        self.deliveries[message].copies = copies;
-        self.deliveries.remove(copy);
+        let is_last = self.deliveries.remove_copy(copy);
         if !sent {
             self.copy_is_out(message);
             if self.deliveries[message].unsent > 0 && !self.deliveries[message].is(COMPLETE) {
                 self.release_as_slowest(message, before);
             }
         }
-        if copies.is_empty() {
+        self.copy_removed(message, is_last);
+    }
+
+    #[inline(always)]
+    pub(super) fn copy_removed(&mut self, message: Slot, is_last: bool) {
+        if is_last {
             self.message_concluded(message);
-        } else {
+        } else if self.deliveries[message].is(PRESETTLED) {
             self.settle_past_stalled(message);
         }
     }
