@@ -128,6 +128,12 @@ impl Peer {
         }
     }
 
+    /// Counts deliveries that go straight to the engine. Returns false, and counts nothing, if they have to queue.
+    pub fn bypass_queue(&mut self, link: LinkHandle, count: u32) -> bool {
+        let idle = self.receiver(link).filter(|receiver| receiver.waiting.is_empty() && receiver.under_way.is_none());
+        idle.map(|receiver| receiver.seen = receiver.seen.wrapping_add(count)).is_some()
+    }
+
     fn receiver(&mut self, link: LinkHandle) -> Option<&mut Receiver> {
         self.away.as_mut()?.receivers.get_mut(&link)
     }
@@ -492,7 +498,7 @@ impl Dispatch {
     }
 
     /// A whole delivery that came from this owner for a link of this session waits no longer.
-    fn sent(&mut self, id: ConnectionId, owner: ShardId, session: SessionNumber, cost: usize) {
+    pub(super) fn sent(&mut self, id: ConnectionId, owner: ShardId, session: SessionNumber, cost: usize) {
         let Some(away) = find(&mut self.peers, id).and_then(|peer| peer.away.as_mut()) else { return };
         if let Some(bytes) = away.sent(owner, session, cost) {
             self.outbox.push(owner, Note::SessionSent { connection: id, session, bytes });

@@ -1,8 +1,11 @@
 //! The two ends of the batch path: which arrivals belong together, and how a batch leaves.
 
+mod groups;
+
+pub(super) use groups::Groups;
+
 use super::annotations::Annotations;
 use super::crossing::BATCH_BYTES_MAX;
-use super::envelope::Finding;
 use super::network::SHARED_BYTES_MAX;
 use super::outputs::Outputs;
 use super::proxies::Proxies;
@@ -14,7 +17,6 @@ use crate::network::NeighborConnection;
 use crate::routing::{Outlet, Router};
 use crate::run::Arrived;
 use crate::wire::annotations::are_absent_in;
-use crate::wire::message;
 
 /// Consecutive arrivals with the same destination and envelope.
 #[derive(Clone, Copy)]
@@ -79,6 +81,11 @@ impl Egress<'_> {
             }
         }
         self.room_for_rewritten(outlet, items, bytes)
+    }
+
+    /// Returns how many of `items` a client on another shard takes in one batch.
+    pub fn room_at_home(&self, outlet: Outlet<'_>, items: &[Arrived]) -> usize {
+        self.proxies.room_for(outlet.port, items).unwrap_or(0)
     }
 
     #[inline(never)]
@@ -157,13 +164,16 @@ impl Dispatch {
         }
     }
 
-    /// Returns the group at the front of `items`, which is not empty.
+    /// Returns the group at the front of `items`, which is not empty. Call it when the previous group is used up.
     #[inline]
     pub(super) fn next_group(&mut self, id: ConnectionId, link: LinkId, run: &Arrivals, items: &[Arrived]) -> Group {
+        if let Some(group) = self.runs.groups.pop(&mut self.crossing.to) {
+            return group;
+        }
         let address = self.router.link_address(link);
         let plain = || items.iter().take_while(|item| are_absent_in(run.payload_bytes(item))).count();
         match address.map_or(0, |_| plain()) {
-            0 => self.read_group(id, link, run, items).unwrap_or(Group {
+            0 => self.read_groups(id, link, run, items).unwrap_or(Group {
                 count: 1,
                 address: None,
                 owner: None,
@@ -171,42 +181,5 @@ impl Dispatch {
             }),
             count => Group { count, address, owner: None, is_plain: true },
         }
-    }
-
-    /// Groups annotated or anonymous messages. The first is parsed and the others are compared with it.
-    #[inline(never)]
-    fn read_group(&mut self, id: ConnectionId, link: LinkId, run: &Arrivals, items: &[Arrived]) -> Option<Group> {
-        let (first, reader) = (run.payload_bytes(items.first()?), &mut self.annotations.reader);
-        reader.read(first, find(&mut self.peers, id)?.trust(), self.router.routes());
-        reader.follow_link(find(&mut self.peers, id)?, run.link);
-        if reader.finding != Finding::Routable || !reader.applies_to(first) {
-            return None;
-        }
-        let alike = items[1..].iter().map(|item| run.payload_bytes(item)).take_while(|bytes| reader.applies_to(bytes));
-        if let Some(address) = self.router.link_address(link) {
-            return Some(Group { count: 1 + alike.count(), address: Some(address), owner: None, is_plain: false });
-        }
-        // Control links have no address either, but they are not senders that routing serves.
-        self.router.sender_backlog(link)?;
-        let (to, others) = match reader.to() {
-            Some(to) => (to, alike.count()),
-            None => {
-                let to = message::quick_to(first)?;
-                (std::str::from_utf8(to).ok()?, alike.take_while(|bytes| message::quick_to(bytes) == Some(to)).count())
-            }
-        };
-        // The general path reports a denial.
-        let mut qualified = crate::policy::AddressBuffer::new();
-        let to = match &find(&mut self.peers, id)?.facts.access {
-            Some(access) => access.destination(to, &mut qualified)?,
-            None => to,
-        };
-        self.router.set_envelope(link, reader.envelope);
-        let owner = (self.shards > 1)
-            .then(|| crate::routing::owner_of(to, &self.router.settings().router_id, self.shards))
-            .flatten();
-        let owner = owner.filter(|owner| *owner != self.shard).inspect(|_| to.clone_into(&mut self.crossing.to));
-        let address = if owner.is_none() { self.router.destination(link, to) } else { None };
-        Some(Group { count: 1 + others, address, owner, is_plain: are_absent_in(first) })
     }
 }

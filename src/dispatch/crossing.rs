@@ -1,5 +1,7 @@
 //! The batch path between shards. A router connection carries the addresses of all shards, so most of its traffic crosses.
 
+mod links;
+
 use super::batch::Group;
 use super::{find, Dispatch};
 use crate::engine::Arrivals;
@@ -9,7 +11,7 @@ use crate::mesh::{Batch, BatchKind, Message, Outbound};
 use crate::network::NeighborConnection;
 use crate::outcome::{State, StateKind};
 use crate::payload::Payload;
-use crate::routing::Arrival;
+use crate::routing::{Arrival, Assigned};
 use crate::run::{Arrived, Settled};
 use crate::time::Time;
 
@@ -209,6 +211,9 @@ impl Dispatch {
             }
             BatchKind::Transmit { connection, outbound } => {
                 self.unpack_transmit(connection, from, outbound, table, payload);
+            }
+            BatchKind::Deliver { port, session, message_format, settled } => {
+                self.deliver_batch(from, session, Assigned { port, message_format, settled }, [table, payload], now);
             }
             BatchKind::ConsumerSettled { session, state } => {
                 let known = |[index, generation, id]: Item| {

@@ -2,7 +2,7 @@
 //! where to. What isn't usual goes on one by one, as if it had been told so.
 
 use super::anonymous::Held;
-use super::batch::Group;
+use super::batch::{Group, Groups};
 use super::outputs::Outputs;
 use super::{find, writing, Dispatch, Peer};
 use crate::engine::{Arrivals, Run, Sent};
@@ -18,6 +18,7 @@ use crate::time::Time;
 pub(super) struct Runs {
     pub arrived: Vec<Arrived>,
     pub settled: Vec<Settled>,
+    pub groups: Groups,
     waited: Vec<Arrived>,
     payloads: Vec<Payload>,
 }
@@ -46,7 +47,10 @@ impl Dispatch {
         match run {
             Run::Arrived(run) => {
                 let mut items = std::mem::take(&mut self.runs.arrived);
-                let cost = self.arrivals(id, run, &mut items, now);
+                let cost = match run.token.and_then(LinkId::shard) {
+                    Some(owner) => self.send_to_owner(id, owner, run, &items, now),
+                    None => self.arrivals(id, run, &mut items, now),
+                };
                 items.clear();
                 self.runs.arrived = items;
                 cost
@@ -95,7 +99,10 @@ impl Dispatch {
             let (gone, others) = std::mem::take(&mut left).split_at_mut(gone);
             self.deliveries_in += gone.len() as u64;
             cost = cost.saturating_add(gone.len() as u64);
-            let Some(peer) = find(&mut self.peers, id) else { break };
+            let Some(peer) = find(&mut self.peers, id) else {
+                self.runs.groups.clear();
+                break;
+            };
             if !gone.is_empty() {
                 peer.facts.last_delivery = Some(now);
             }
@@ -194,7 +201,11 @@ impl Dispatch {
         now: Time,
     ) -> usize {
         let Some(address) = group.address else { return 0 };
-        let count = self.router.queue_at(&inlet(link, run), address, &run.frames, items, now, <[Arrived]>::len);
+        let inlet = inlet(link, run);
+        let count = match self.router.queue_at(&inlet, address, &run.frames, items, now, <[Arrived]>::len) {
+            0 => self.router.queue_multicast(&inlet, address, &run.frames, items).unwrap_or(0),
+            count => count,
+        };
         if let Some(peer) = find(&mut self.peers, id).filter(|_| count > 0) {
             let bytes = items[..count].iter().map(|item| item.bytes as usize).sum();
             peer.engine.payload_returned(run.session, bytes);
@@ -214,7 +225,8 @@ impl Dispatch {
             (std::mem::take(&mut self.runs.waited), std::mem::take(&mut self.runs.payloads));
         let (router, mut egress) = self.egress();
         let assigned = router.assign_batch(&mut waited, &mut payloads, |outlet, items, payloads| {
-            egress.room_for(outlet, false, items, |item| payloads.of(item)).unwrap_or(0)
+            let room = egress.room_for(outlet, false, items, |item| payloads.of(item));
+            room.unwrap_or_else(|| egress.room_at_home(outlet, items))
         });
         if let (Some(Assigned { port, message_format, settled }), Some(neighbor)) = (assigned, egress.distant) {
             self.hand_over_batch(neighbor, port, (message_format, settled), &waited, |at| {
@@ -230,6 +242,8 @@ impl Dispatch {
                     None => peer.engine.send_waited(link, kind, &waited, &payloads),
                 });
             self.batch_sent(exit, waited.len(), settled, has_room);
+        } else if let Some(assigned) = assigned {
+            self.send_to_home(assigned, &waited, &payloads);
         }
         waited.clear();
         payloads.clear();
@@ -277,13 +291,10 @@ impl Dispatch {
         }
         let (mut at, mut cost) = (0, 0u64);
         while at < items.len() {
-            let left = &mut items[at..];
-            if let Some(told) = self.router.settle(left, outcome, now) {
-                self.tell_settled(told, &left[..told.count], state);
-                at += told.count;
-                cost = cost.saturating_add(told.count as u64);
-                continue;
-            }
+            let count = self.settle_usual(&mut items[at..], state, outcome, now);
+            at += count;
+            cost = cost.saturating_add(count as u64);
+            let left @ [_, ..] = &items[at..] else { break };
             if left.len() > 1 && left[0].delivery.is_elsewhere() {
                 let count = self.settle_at_owner(left, state);
                 at += count;
@@ -300,6 +311,22 @@ impl Dispatch {
             at += 1;
         }
         cost
+    }
+
+    /// Ends the leading `items` that [`crate::routing::Router::settle`] accepts, and returns their number. Consecutive outcomes for one
+    /// sender are passed on together, whichever addresses they come from.
+    #[inline]
+    fn settle_usual(&mut self, items: &mut [Settled], state: &Option<State>, outcome: StateKind, now: Time) -> usize {
+        let (mut start, mut end, mut sender) = (0, 0, None::<Told>);
+        loop {
+            let next = if end < items.len() { self.router.settle(&mut items[end..], outcome, now) } else { None };
+            if let Some(told) = sender.filter(|told| next.is_none_or(|next| next.port != told.port)) {
+                self.tell_settled(told, &items[start..end], state);
+                start = end;
+            }
+            let Some(told) = next else { return end };
+            (end, sender) = (end + told.count, next);
+        }
     }
 
     /// A consumer's word on one delivery.

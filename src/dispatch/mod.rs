@@ -348,7 +348,7 @@ impl Dispatch {
     fn next(&mut self, id: ConnectionId, now: Time) -> Option<u64> {
         let peer = find(&mut self.peers, id).filter(|peer| !peer.engine.is_at_rest())?;
         let Runs { arrived, settled, .. } = &mut self.runs;
-        let cost = match &peer.engine.poll_run(arrived, settled) {
+        let cost = match &peer.engine.poll_run_for(arrived, settled, |shard| !self.outbox.is_crowded(shard)) {
             Some(run) if peer.routed.is_some() => self.routed_run(id, run, now),
             Some(run) => self.pass_run(id, run, now),
             None => {

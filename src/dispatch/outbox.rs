@@ -71,8 +71,9 @@ impl Outbox {
         });
     }
 
+    /// Lets `add` put one note or message, with its bytes, into the open parcel.
     #[inline]
-    fn fill(&mut self, to: ShardId, add: impl FnOnce(&mut Parcel)) {
+    pub(super) fn fill(&mut self, to: ShardId, add: impl FnOnce(&mut Parcel)) {
         let Some(bag) = self.bags.get_mut(usize::from(to.0)) else { return };
         self.notes_sent += 1;
         add(&mut bag.open);

@@ -8,6 +8,7 @@
 //!   for the session, is bounded by [`WAITING_BYTES_MAX`]; beyond that the session is blocked.
 //! - Of a delivery that streams, the home says what was sent, as an engine here would.
 
+use super::crossing::BATCH_BYTES_MAX;
 use super::network::NextHop;
 use super::outbox::Outbox;
 use super::Dispatch;
@@ -142,6 +143,21 @@ impl Proxies {
         self.link_mut(home, port).map(|link| link.link)
     }
 
+    /// Returns how many of `items` fit one batch and the limit of the consumer's session. Returns `None` for a hop, and
+    /// for a connection that is moving or gone.
+    #[inline(never)]
+    pub fn room_for(&self, port: Port, items: &[crate::run::Arrived]) -> Option<usize> {
+        let proxy = self.get(port.connection).filter(|proxy| proxy.connection.is_some())?;
+        let session = proxy.links.get(&port.link)?.session;
+        let (mut waiting, mut size) = (proxy.sessions.get(&session).map_or(0, |waiting| waiting.bytes), 0);
+        let fits = |bytes: &usize| {
+            let is_open = waiting < WAITING_BYTES_MAX;
+            (waiting, size) = (waiting + cost_bytes(*bytes), size + bytes);
+            is_open && size <= BATCH_BYTES_MAX
+        };
+        Some(items.iter().map(|item| item.bytes as usize).take_while(fits).count())
+    }
+
     /// Adds a batch to a link's index by delivery-id, if it keeps one.
     pub fn index_arrivals(&mut self, home: ShardId, port: Port, items: &[crate::run::Arrived], router: &Router) {
         if let Some(index) = self.link_mut(home, port).and_then(|link| link.arrived.as_mut()) {
@@ -205,6 +221,19 @@ impl Proxy {
     /// The connection's shard and its id there, unless it is still moving.
     pub fn origin(&self) -> Option<(ShardId, ConnectionId)> {
         Some((self.home, self.connection?))
+    }
+
+    /// Counts deliveries that go to the home, and blocks their session if too much waits for it. Returns the session.
+    pub fn count_sent(&mut self, port: Port, count: u32, cost: usize, router: &mut Router) -> Option<SessionNumber> {
+        let link = self.links.get_mut(&port.link)?;
+        link.sent = link.sent.wrapping_add(count);
+        let waiting = self.sessions.entry(link.session).or_default();
+        waiting.bytes += cost;
+        if waiting.bytes >= WAITING_BYTES_MAX {
+            waiting.blocked = true;
+            router.session_blocked(port.connection, link.session);
+        }
+        Some(link.session)
     }
 
     pub fn add_link(&mut self, handle: LinkHandle, link: ProxyLink) {
@@ -287,16 +316,9 @@ impl Dispatch {
         }
         match &output {
             Output::Send { port, complete, payload, .. } => {
-                let Some(link) = proxy.links.get_mut(&port.link) else { return };
-                link.sent = link.sent.wrapping_add(1);
-                let session = link.session;
-                let waiting = proxy.sessions.entry(session).or_default();
-                if *complete {
-                    waiting.bytes += cost_bytes(payload.len());
-                    if waiting.bytes >= WAITING_BYTES_MAX {
-                        waiting.blocked = true;
-                        self.router.session_blocked(port.connection, session);
-                    }
+                let cost = if *complete { cost_bytes(payload.len()) } else { 0 };
+                if proxy.count_sent(*port, 1, cost, &mut self.router).is_none() {
+                    return;
                 }
             }
             Output::SendMore { port, .. } | Output::SendAbort { port, .. } => {

@@ -10,7 +10,7 @@ use super::disposition::Cursor;
 use super::input::usual_frame;
 use super::session::{Incoming, Slot};
 use super::{Direction, Transfer};
-use crate::ids::{DeliveryId, LinkHandle, LinkId, SessionNumber, WireDelivery};
+use crate::ids::{DeliveryId, LinkHandle, LinkId, SessionNumber, ShardId, WireDelivery};
 use crate::limits::DELIVERY_TAG_BYTES_MAX;
 use crate::outcome::State;
 use crate::payload::{Payload, Range};
@@ -75,6 +75,17 @@ impl Engine {
     /// says nothing of what `poll_batch` has.
     #[inline]
     pub fn poll_run(&mut self, arrived: &mut Vec<Arrived>, settled: &mut Vec<Settled>) -> Option<Run> {
+        self.poll_run_for(arrived, settled, |_| false)
+    }
+
+    /// Like [`Engine::poll_run`]. Also yields arrivals on a link to another shard's address, if that shard `has_room`.
+    #[inline]
+    pub(crate) fn poll_run_for(
+        &mut self,
+        arrived: &mut Vec<Arrived>,
+        settled: &mut Vec<Settled>,
+        has_room: impl FnOnce(ShardId) -> bool,
+    ) -> Option<Run> {
         let is_plain = self.phase == Phase::Open && self.trace.is_none() && self.output.len() < OUTPUT_REST_BYTES;
         if !is_plain || self.due.is_stirred() {
             return None;
@@ -83,7 +94,7 @@ impl Engine {
             let bytes = self.input.front()?.as_slice();
             let (channel, size) = usual_frame(bytes, self.settings.max_frame_size)?;
             match Performative::usual_descriptor(&bytes[HEADER_BYTES..size])? {
-                descriptor::TRANSFER => return self.take_arrivals(channel, size, arrived),
+                descriptor::TRANSFER => return self.take_arrivals(channel, size, arrived, has_room),
                 descriptor::DISPOSITION => self.take_disposition(channel, size)?,
                 descriptor::FLOW => return self.take_flow(channel, size),
                 _ => return None,
@@ -94,7 +105,13 @@ impl Engine {
 
     /// Takes whole deliveries of one link; the first of them may be in the frame in front.
     #[inline]
-    fn take_arrivals(&mut self, remote_channel: u16, mut size: usize, items: &mut Vec<Arrived>) -> Option<Run> {
+    fn take_arrivals(
+        &mut self,
+        remote_channel: u16,
+        mut size: usize,
+        items: &mut Vec<Arrived>,
+        has_room: impl FnOnce(ShardId) -> bool,
+    ) -> Option<Run> {
         let size_max = self.settings.max_frame_size;
         let bytes = self.input.front()?.as_slice();
         let first = whole_delivery(&bytes[HEADER_BYTES..size])?;
@@ -106,8 +123,8 @@ impl Engine {
         if state.direction != Direction::Incoming || state.partial.is_some() || state.drain {
             return None;
         }
-        // Its deliveries leave this shard: who has them may have to rest behind each.
-        if state.token.is_none_or(|token| token.shard().is_some()) {
+        // For a congested shard, the driver pauses the connection after each delivery.
+        if !state.token?.shard().is_none_or(has_room) {
             return None;
         }
         let most = session.incoming_window.min(state.credit).min(RUN_MAX as u32) as usize;

@@ -27,6 +27,8 @@ pub(crate) enum BatchKind {
     },
     /// To a neighbor's home: annotated messages for a shared data link, alike except for their ids.
     Transmit { connection: ConnectionId, outbound: Outbound },
+    /// To a consumer's home: complete deliveries for one link.
+    Deliver { port: Port, session: SessionNumber, message_format: u32, settled: bool },
     /// To the deliveries' owner: their consumer settled them.
     ConsumerSettled { session: SessionNumber, state: Option<State> },
     /// To a sender's home: its deliveries are settled.

@@ -4,6 +4,8 @@
 mod support;
 
 mod annotations;
+#[cfg(feature = "sim")]
+mod bursts;
 mod hostile;
 mod shards;
 mod trace;
