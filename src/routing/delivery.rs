@@ -453,7 +453,8 @@ impl Deliveries {
     pub fn insert_copy(&mut self, message: Slot, out_link: LinkId, queue: &mut List) {
         let copy = self.insert(Kind::Copy, Stage::Waiting, self[message].arrived);
         let Ok([from, record]) = self.records.get_disjoint_mut([message as usize, copy as usize]) else {
-            unreachable!("a live record is not in the free list")
+            debug_assert!(false, "a live record is in the free list");
+            return;
         };
         record.set_parent(message);
         (record.out_link, record.address) = (out_link, from.address);
