@@ -18,7 +18,16 @@ const origin = `http://127.0.0.1:${http}`;
 for (const user of ["operator", "guest"])
   execFileSync(program, ["passwd", "users", user], { cwd: directory, input: "sesame\n" });
 const anything = { remoteHosts: "*", sources: "*", targets: "*", allowDynamicSource: true };
-const groups = { guests: { ...anything, users: "guest", targets: "public" }, $default: anything };
+// The read-only group of docs/console.md.
+const viewers = {
+  users: "operator",
+  remoteHosts: "*",
+  sources: "$events.threshold",
+  targetPattern: "$management, _topo/#/$management, _edge/#/$management",
+  allowDynamicSource: true,
+  allowManagementChanges: false,
+};
+const groups = { viewers, guests: { ...anything, users: "guest", targets: "public" }, $default: anything };
 
 /** @returns {ReturnType<typeof startRouter>} */
 function startHome() {

@@ -41,6 +41,8 @@ pub(crate) struct Group {
     pub(super) allows_fallback_links: bool,
     pub allows_dynamic_link_routes: bool,
     pub allows_admin_status_update: bool,
+    /// Negated, so that permissions from an authentication service alone leave management as it is.
+    pub is_read_only: bool,
 }
 
 impl Vhost {
@@ -114,6 +116,7 @@ impl Group {
             allows_fallback_links: group.boolean("allowFallbackLinks"),
             allows_dynamic_link_routes: group.boolean("allowDynamicLinkRoutes"),
             allows_admin_status_update: group.boolean("allowAdminStatusUpdate"),
+            is_read_only: !group.boolean("allowManagementChanges"),
         })
     }
 }

@@ -443,6 +443,7 @@ const GROUP: &[Attribute] = &[
     attribute("allowWaypointLinks", Boolean, "yes", "Allow waypoint links"),
     attribute("allowDynamicLinkRoutes", Boolean, "yes", "Allow connection-scoped link routes"),
     attribute("allowAdminStatusUpdate", Boolean, "yes", "Allow closing connections through management"),
+    attribute("allowManagementChanges", Boolean, "yes", "Allow management operations that change a router"),
     attribute("allowFallbackLinks", Boolean, "yes", "Allow fallback links"),
     unset("sources", Items, "Addresses that may be received from: names, names that end in *"),
     unset("targets", Items, "Addresses that may be sent to: names, names that end in *"),

@@ -22,7 +22,7 @@ const UNREADABLE: &str = "the form of the request";
 /// The management agent that a request is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::dispatch) enum Agent {
-    /// It checks the group's permissions itself and answers with status 403.
+    /// It checks `allowAdminStatusUpdate` and `allowDynamicLinkRoutes` itself and answers with status 403.
     Local,
     Remote,
 }
@@ -80,8 +80,10 @@ impl Peer {
                 return Err((FORBIDDEN_REPLY_TO, "reply-to address"));
             }
         }
-        let group = self.facts.access.as_ref().and_then(|access| access.group()).filter(|_| agent == Agent::Remote);
-        group.map_or(Ok(()), |group| check_operation(group, message)).map_err(|setting| (FORBIDDEN_REQUEST, setting))
+        let group = self.facts.access.as_ref().and_then(|access| access.group());
+        group
+            .map_or(Ok(()), |group| check_operation(group, agent, message))
+            .map_err(|setting| (FORBIDDEN_REQUEST, setting))
     }
 }
 
@@ -120,12 +122,14 @@ impl Dispatch {
     }
 }
 
-/// Returns the setting that forbids a request to another router, if any.
-fn check_operation(group: &Group, message: &[u8]) -> Result<(), &'static str> {
-    if group.allows_admin_status_update && group.allows_dynamic_link_routes {
+/// Returns the setting that forbids a request, if any.
+fn check_operation(group: &Group, agent: Agent, message: &[u8]) -> Result<(), &'static str> {
+    let has_both = group.allows_admin_status_update && group.allows_dynamic_link_routes;
+    if !group.is_read_only && (has_both || agent == Agent::Local) {
         return Ok(());
     }
     match Summary::read(message).ok_or(UNREADABLE)? {
+        Summary { changes: true, .. } if group.is_read_only => Err("allowManagementChanges"),
         Summary { updates: true, has_admin_status: true, .. } if !group.allows_admin_status_update => {
             Err("allowAdminStatusUpdate")
         }
@@ -139,6 +143,8 @@ fn check_operation(group: &Group, message: &[u8]) -> Result<(), &'static str> {
 /// What a request could mean. Agents differ in where they look for a field, so every occurrence counts.
 #[derive(Default)]
 struct Summary {
+    /// An operation is not known to be read-only.
+    changes: bool,
     creates: bool,
     updates: bool,
     has_admin_status: bool,
@@ -168,8 +174,10 @@ impl Summary {
         match key {
             _ if value == Value::Null => {}
             "operation" => {
-                self.creates |= value.as_text()?.eq_ignore_ascii_case("CREATE");
-                self.updates |= value.as_text()?.eq_ignore_ascii_case("UPDATE");
+                let operation = value.as_text()?.to_ascii_uppercase();
+                self.changes |= !(operation == "QUERY" || operation == "READ" || operation.starts_with("GET-"));
+                self.creates |= operation == "CREATE";
+                self.updates |= operation == "UPDATE";
             }
             "type" | "entityType" => self.names_link_route |= value.as_text()?.ends_with("connection.linkRoute"),
             "adminStatus" => self.has_admin_status = true,

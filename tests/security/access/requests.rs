@@ -146,3 +146,30 @@ fn permissions_hold_for_requests_to_other_routers() {
         bystander.expect_close("amqp:connection:forced");
     }
 }
+
+#[test]
+fn a_read_only_group_changes_no_router() {
+    let [near, far] = network("interior", "inter-router", "", json!({"allowManagementChanges": false}));
+    for (server, agent) in
+        [(&near, "$management"), (&near, "_topo/0/near/$management"), (&far, "_topo/0/far/$management")]
+    {
+        let mut client = Requester::new(&near, "red", agent);
+        let reply_to = client.reply_to.clone();
+        let ask = |operation| {
+            request(
+                agent,
+                &reply_to,
+                &[("operation", operation), ("type", "router.config.address")],
+                &[("prefix", "p")],
+            )
+        };
+        for operation in ["CREATE", "update", "DELETE", "RELOAD", "PROFILE"] {
+            client.send(&ask(operation), expect_denied);
+        }
+        for operation in ["QUERY", "read", "GET-ANNOTATIONS"] {
+            client.send(&ask(operation), expect_answer);
+        }
+        assert!(server.query("router.config.address").is_empty());
+    }
+    near.expect_log("based on allowManagementChanges");
+}
