@@ -60,7 +60,7 @@ impl Checked {
         let value = match value::parse(attribute, &given.value) {
             Ok(None) => return,
             Ok(Some(value)) => value,
-            Err(text) => return self.broken(given.line, text, report),
+            Err(text) => return self.broken(given.line, super::map::locate(&text, given.line).unwrap_or(text), report),
         };
         if let Some(before) = self.values.iter().find(|before| before.name == attribute.name) {
             let text = format!("'{}' is given twice, first in line {}", attribute.name, before.line);

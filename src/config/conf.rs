@@ -228,6 +228,7 @@ impl Reader<'_> {
         mut text: String,
     ) -> State {
         if line.starts_with('#') {
+            text.push('\n');
             return State::InMap { section, attribute, line: begun, open, text };
         }
         let (mut in_string, mut escaped) = (false, false);

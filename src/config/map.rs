@@ -30,6 +30,14 @@ pub(super) fn parse_properties(text: &str) -> Result<Map, String> {
     }
 }
 
+/// Restates a JSON error's position as a line of the file in which the map starts at `first_line`.
+pub(super) fn locate(error: &str, first_line: usize) -> Option<String> {
+    let (cause, position) = error.rsplit_once(" at line ").filter(|(cause, _)| cause.contains("not JSON"))?;
+    let (line, rest) = position.split_once(" column ")?;
+    let line = line.parse::<usize>().ok()? + first_line.checked_sub(1)?;
+    Some(format!("{cause} at line {line}{}", rest.trim_start_matches(|c: char| c.is_ascii_digit())))
+}
+
 /// Returns the keys that a map, or one nested in it, sets more than once. [`parse`] keeps their last values.
 pub(super) fn repeated_keys(text: &str) -> Vec<String> {
     let mut repeated = Vec::new();

@@ -111,6 +111,14 @@ fn check_vhost_names(policy: &Checked, sections: &[Checked], report: &mut Report
         .iter()
         .flat_map(|vhost| vhost.text("hostname").into_iter().chain(vhost.configured().list("aliases")))
         .collect();
+    if let Some(default) = policy.text("defaultVhost").filter(|name| !names.contains(name)) {
+        let similar = closest(&default, names.iter().map(String::as_str));
+        // Having no default vhost is a valid choice, unless the file seems to name one.
+        if similar.is_some() || default != "$default" {
+            let text = format!("defaultVhost: there is no vhost '{default}', so other host names are refused");
+            policy.warning("defaultVhost", text + &schema::did_you_mean(similar), report);
+        }
+    }
     if policy.boolean("enableVhostNamePatterns") && names.iter().any(|name| name.contains(['*', '#'])) {
         return;
     }
@@ -159,11 +167,32 @@ fn check_groups(vhost: &Checked, report: &mut Report) {
             );
         }
         match group(name, settings) {
-            Ok(group) if group.list("remoteHosts").is_empty() && name != "$connector" => {
-                vhost.warning("groups", format!("groups: {name}: without remoteHosts its users cannot connect"), report)
+            Ok(group) => {
+                let warn = |text: &str, report: &mut Report| {
+                    vhost.warning("groups", format!("groups: {name}: {text}"), report)
+                };
+                if group.list("remoteHosts").is_empty() && name != "$connector" {
+                    warn("without remoteHosts its users cannot connect", report);
+                }
+                suspicious_rules(&group).iter().for_each(|text| warn(text, report));
             }
-            Ok(_) => {}
             Err(problems) => problems.into_iter().for_each(|problem| vhost.error("groups", problem, report)),
         }
     }
+}
+
+/// Describes the address rules in which an apparent wildcard or variable is plain text.
+fn suspicious_rules(group: &Configured) -> Vec<String> {
+    let mut found = Vec::new();
+    for (names, patterns) in [("sources", "sourcePattern"), ("targets", "targetPattern")] {
+        for rule in group.list(names).iter().filter(|rule| rule.strip_suffix('*').unwrap_or(rule).contains('*')) {
+            found.push(format!("'{rule}': in {names}, * is a wildcard only at the end; use {patterns}"));
+        }
+        for rule in [names, patterns].into_iter().flat_map(|attribute| group.list(attribute)) {
+            if rule.replace("${user}", "").contains("${") {
+                found.push(format!("'{rule}': the only variable is ${{user}}"));
+            }
+        }
+    }
+    found
 }

@@ -67,3 +67,14 @@ fn syntax_errors_do_not_quote_passwords() {
     let errors = Files::with_users(&[]).check(&text).unwrap_err();
     assert!(errors.matches("assword…").count() == 3 && !errors.contains(PASSWORD), "{errors}");
 }
+
+#[test]
+fn likely_mistakes_in_a_policy_are_reported() {
+    let files = Files::with_users(&[]);
+    let check = |name, group| files.check(&(policy("") + &vhost(name, "", everybody(group)))).unwrap();
+    let warnings = ["only variable is ${user}", "use targetPattern", "no vhost '$default'"];
+    let mistaken = check("default", json!({"sources": "a.${usr}", "targets": "a.*.b"}));
+    let correct = check("shop", json!({"sources": "a.${user}*", "targets": null, "targetPattern": "a.*.b"}));
+    assert!(warnings.iter().all(|text| mistaken.contains(text) && !correct.contains(text)), "{mistaken}{correct}");
+    assert_fails(files.check("vhost {\nhostname: v\ngroups: {\n# comment\n\"a\" {}\n}\n}\n"), "at line 5");
+}
