@@ -79,11 +79,11 @@ impl Management {
         self.start_connectors();
     }
 
-    /// Rereads the services' files, on SIGHUP or RELOAD. Each service logs its errors and returns them.
-    pub(super) async fn reload_services(self: Rc<Self>) -> Vec<String> {
-        let mut errors = self.reload_tls().await;
-        errors.extend(self.reload_users().await.err());
-        errors
+    /// Rereads the services' files, on SIGHUP or RELOAD. Returns the name or the error of each item.
+    pub(super) async fn reload_services(self: Rc<Self>) -> Vec<Result<String, String>> {
+        let mut results = self.reload_tls().await;
+        results.extend(self.reload_users().await);
+        results
     }
 
     pub(super) fn handle_notification(self: &Rc<Self>, shard: ShardId, notification: Notification) {

@@ -135,12 +135,12 @@ impl Profiles {
 }
 
 impl Management {
-    /// Rereads every profile's files. Returns an error for each profile that stays as it was.
-    pub(super) async fn reload_tls(&self) -> Vec<String> {
+    /// Rereads every profile's files. Returns each name, or an error if the profile stays as it was.
+    pub(super) async fn reload_tls(&self) -> Vec<Result<String, String>> {
         let profiles = &self.services.tls;
         let _changing = profiles.changing.lock().await;
         let sections: Vec<_> = profiles.entries.borrow().values().map(|entry| entry.section.clone()).collect();
-        let mut errors = Vec::new();
+        let mut results = Vec::new();
         for section in sections {
             let name = name_of(&section);
             let result = profiles.apply(section).await;
@@ -149,9 +149,9 @@ impl Management {
                 Err(error) => (Level::Error, format!("Reload failed, the previous files stay in force: {error}")),
             };
             self.reporter.borrow_mut().log().write(Module::Server, level, format_args!("{text}"));
-            errors.extend(result.err());
+            results.push(result.map(|()| format!("sslProfile '{name}'")));
         }
-        errors
+        results
     }
 
     pub(super) async fn edit_ssl_profile(&self, edit: &Edit) -> Result<(), Response> {

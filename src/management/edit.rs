@@ -25,13 +25,16 @@ pub(crate) struct Edit {
 }
 
 impl Response {
-    /// The response to RELOAD, given what could not be reloaded.
-    pub(crate) fn reloaded(errors: &[String]) -> Response {
+    /// The response to RELOAD, given the name or the error of each item.
+    pub(crate) fn reloaded(results: &[Result<String, String>]) -> Response {
+        let reloaded: Vec<&str> = results.iter().flatten().map(String::as_str).collect();
+        let errors: Vec<String> = results.iter().cloned().filter_map(Result::err).collect();
         if !errors.is_empty() {
-            return Response::error(Status::InternalError, errors.join("; "));
+            let others = if reloaded.is_empty() { "nothing".to_owned() } else { reloaded.join(", ") };
+            return Response::error(Status::InternalError, format!("{}; reloaded: {others}", errors.join("; ")));
         }
         let mut body = super::out::Out::default();
-        body.map::<&str, ()>([], |_, ()| {});
+        body.json(&serde_json::json!({ "reloaded": reloaded }));
         Response::ok(body)
     }
 }

@@ -129,9 +129,9 @@ fn read_users(path: &str) -> Result<Arc<Users>, String> {
 }
 
 impl Management {
-    /// Rereads the users file. On error the previous users stay in force.
-    pub(super) async fn reload_users(&self) -> Result<(), String> {
-        let Passwords::File { path, users, reloading } = &self.services.auth.passwords else { return Ok(()) };
+    /// Rereads the users file, if there is one. On error the previous users stay in force.
+    pub(super) async fn reload_users(&self) -> Option<Result<String, String>> {
+        let Passwords::File { path, users, reloading } = &self.services.auth.passwords else { return None };
         // An older read must not finish after a newer one.
         let _turn = reloading.lock().await;
         let file = path.clone();
@@ -142,7 +142,7 @@ impl Management {
             Err(error) => (Level::Error, format!("{error}; the previous users stay in force")),
         };
         self.reporter.borrow_mut().log().write(Module::Server, level, format_args!("{text}"));
-        result
+        Some(result.map(|()| "saslUsersFile".to_owned()))
     }
 
     pub(super) fn edit_auth_service(&self, edit: &Edit) -> Result<(), Response> {

@@ -241,3 +241,13 @@ fn an_invalid_url_is_not_echoed() {
         }
     }
 }
+
+#[test]
+fn a_reload_names_what_it_applied() {
+    let (files, pki) = (Files::with_users(&["ann"]), crate::support::pki::Pki::new());
+    let server = Server::start(&files.setting(), "sslProfile: server", &pki.profile("server", ""));
+    let answer: Json = serde_json::from_str(&server.manage("reload").unwrap()).unwrap();
+    assert_eq!(answer, json!({"reloaded": ["sslProfile 'server'", "saslUsersFile"]}));
+    pki.write("server.pem", "");
+    assert_fails(server.manage("reload"), "; reloaded: saslUsersFile");
+}
