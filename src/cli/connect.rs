@@ -198,6 +198,8 @@ impl Connection {
                     let why = why.or_else(ours).unwrap_or_else(|| "the peer closed the connection".to_owned());
                     return Err(Failure::new(why));
                 }
+                // The close follows, with the reason.
+                Some(Event::LinkEnded { error: None, .. }) if self.client.engine.is_closed() => {}
                 Some(event) => return Ok(event),
                 None if self.client.engine.has_work() => {}
                 None => self.read(deadline, what)?,

@@ -121,6 +121,8 @@ impl Peer {
 
     fn handle(&mut self, event: Event, context: &mut Context<'_>) -> Result<(), String> {
         match event {
+            // The close follows, with the reason.
+            Event::Opened(_) | Event::LinkEnded { error: None, .. } if self.client.engine.is_closed() => {}
             Event::Opened(_) => self.attach(context.plan, context.shape)?,
             Event::LinkAnswered { token, attach, .. } => self.answered(token, &attach.terminus, context.plan)?,
             Event::LinkEnded { error, .. } => return Err(self.ended("the peer ended a link", error)),

@@ -126,7 +126,8 @@ pub fn make(
     let mut raws = Vec::new();
     // As they were given: texts of numbers with units are configuration's to read.
     for (key, value) in body.iter().filter(|(key, _)| !matches!(key.as_str(), "type" | "name" | "identity")) {
-        let raw = value.to_json().and_then(|json| Raw::from_json(&json));
+        let map = attributes.get(key).and_then(Datum::to_json).filter(serde_json::Value::is_object);
+        let raw = map.or_else(|| value.to_json()).and_then(|json| Raw::from_json(&json));
         let Some(raw) = raw else { return Err(refuse(Status::BadRequest, format!("Invalid value for '{key}'"))) };
         raws.push((key.clone(), raw));
     }

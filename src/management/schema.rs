@@ -118,7 +118,12 @@ impl Attribute {
                 Some(number) if value.as_text().is_none() => Some(Datum::text(&number.to_string())),
                 _ => value.as_text().map(Datum::text),
             },
-            Type::List | Type::Map | Type::Properties => Some(value.clone()),
+            // The tools send `name=value` arguments as text.
+            Type::Map | Type::Properties => match value.as_text().map(serde_json::from_str) {
+                Some(Ok(map @ Value::Object(_))) => Some(Datum::json(&map)),
+                _ => Some(value.clone()),
+            },
+            Type::List => Some(value.clone()),
         }
     }
 

@@ -156,3 +156,23 @@ fn a_client_that_claims_to_be_ringway_gets_an_ordinary_heartbeat_link() {
     raw.wait_for_limit(&link, 1);
     assert_eq!(raw.limit(&link), Some(2));
 }
+
+#[test]
+fn tools_say_why_a_connection_was_denied() {
+    let server = Server::start("", "", &policy(""));
+    for arguments in ["manage query", "stat -g", "load --count 1"] {
+        assert_fails(tool(server.router.port, arguments, ""), "connection disallowed by local policy");
+    }
+}
+
+#[test]
+fn groups_can_be_given_as_a_json_argument() {
+    let server = Server::start("", "", &policy(""));
+    for (command, target) in [("create hostname=v", "old"), ("update", "new")] {
+        let groups = everybody(json!({ "targets": target }));
+        server.manage(&format!("{command} groups={groups} --type vhost --name v")).unwrap();
+        assert_eq!(server.find("vhost", "hostname", "v")["groups"], groups);
+        assert!(may_send(&mut server.session("", "v").unwrap(), target));
+    }
+    assert_fails(server.manage("update --type vhost --name v groups={broken"), "expected a map");
+}
