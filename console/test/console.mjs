@@ -6,7 +6,9 @@ import { once } from "node:events";
 import { client, directory, freePort, openPage, produce, program, startRouter } from "./fixture.mjs";
 
 const MARKUP = "<img src=x onerror=alert(1)><b>bold";
-const [http, senders, consumers, routers, brokers] = [
+const [http, senders, consumers, routers, brokers, edges, onEdge] = [
+  await freePort(),
+  await freePort(),
   await freePort(),
   await freePort(),
   await freePort(),
@@ -44,6 +46,7 @@ function startHome() {
 await startRouter({ id: "B" }, [
   ["listener", { port: routers, role: "inter-router" }],
   ["listener", { port: brokers, role: "route-container" }],
+  ["listener", { port: edges, role: "edge" }],
 ]);
 const home = await startHome();
 const far = await startRouter({ id: "C" }, [
@@ -150,6 +153,26 @@ const scenarios = {
     far.kill("SIGKILL");
     await page.getByLabel("interior C").waitFor({ state: "detached" });
     await page.getByLabel("interior B").waitFor();
+  },
+
+  async "traffic to an edge and its consumer count once"() {
+    await startRouter({ id: "E", mode: "edge" }, [
+      ["listener", { port: onEdge }],
+      ["connector", { port: edges, role: "edge" }],
+    ]);
+    client(onEdge, "reader").open_receiver("news");
+    produce(client(senders, "writer"), "news", 200);
+    await openTab("Links");
+    await page.getByRole("searchbox").fill("news");
+    await page.getByRole("row", { name: /reader.*Flowing/ }).waitFor();
+    await page.getByRole("row", { name: /writer.*Flowing/ }).waitFor();
+    assert.equal(await page.getByRole("row", { name: /news/ }).count(), 2);
+    await openTab("Topology");
+    // From A to B, and from B to E. The range allows for a slow machine, but not for twice the rate.
+    await region("Topology")
+      .getByText(/\b([5-9]|[12]\d)\d\/s/)
+      .nth(1)
+      .waitFor();
   },
 
   async "the page reconnects"() {

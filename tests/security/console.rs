@@ -41,7 +41,7 @@ fn it_works_in_chromium() {
     if !directory.join("node_modules").is_dir() {
         run_to_end(Command::new("npm").args(["ci", "--ignore-scripts", "--no-audit"]).current_dir(&directory), limit);
     }
-    let ports = [(); 6].map(|()| free_port().to_string()).join(",");
+    let ports = [(); 7].map(|()| free_port().to_string()).join(",");
     let mut node = Command::new("node");
     run_to_end(
         node.arg("test/console.mjs").current_dir(directory).env("RINGWAY", program()).env("PORTS", ports),

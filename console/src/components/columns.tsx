@@ -51,6 +51,7 @@ export const PEER: Column<Link> = {
   show: ({ router, connectionId, connection }) => (
     <a href={href({ view: "links", router, connection: connectionId })}>
       {connection?.container || `C${connectionId}`}
+      {connection?.role === "edge" && <span class="muted"> ({connection.dir === "in" ? "edge" : "uplink"})</span>}
     </a>
   ),
 };

@@ -48,6 +48,7 @@ export const ENTITIES = {
   "router.link": {
     identity: "",
     connectionId: "",
+    linkName: "",
     linkType: "",
     linkDir: "",
     owningAddr: "",
@@ -55,6 +56,7 @@ export const ENTITIES = {
     undeliveredCount: 0,
     unsettledCount: 0,
     creditAvailable: 0,
+    creditWindow: -1,
     zeroCreditSeconds: 0,
     settleRate: 0,
   },

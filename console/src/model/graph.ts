@@ -1,6 +1,6 @@
 // Derives the network's graph from the routers' connections.
 
-import { type Connection, isAlerting } from "./entities";
+import { type Connection, isAlerting, type Link } from "./entities";
 import type { Network } from "./network";
 import type { Router } from "./router";
 
@@ -31,6 +31,11 @@ export interface Arc {
 export interface Graph {
   vertices: Vertex[];
   arcs: Arc[];
+}
+
+/** Whether a Ringway edge attached this link for its consumers. A Ringway interior also counts it on the downlink. */
+function isEdgeSubscription({ connection, linkDir, linkName, owningAddr }: Link): boolean {
+  return connection?.role === "edge" && linkDir === "out" && /^edge\.\d+\/(.*)/s.exec(linkName)?.[1] === owningAddr;
 }
 
 export function graphOf(network: Network): Graph {
@@ -69,7 +74,10 @@ export function graphOf(network: Network): Graph {
       if (router.hasLinkRates) arc.measuredAt ??= router.id;
       if (arc.measuredAt === router.id) measured.set(connection.identity, arc);
     }
-    for (const link of router.links?.values() ?? []) {
+    const links = [...(router.links?.values() ?? [])];
+    const isRingway = links.some((link) => link.creditWindow >= 0);
+    for (const link of links) {
+      if (isRingway && isEdgeSubscription(link)) continue;
       const arc = measured.get(String(link.connectionId));
       if (!arc || link.linkType === "router-control") continue;
       arc[(link.linkDir === "out") === (arc.from === router.id) ? "forward" : "backward"] += link.rate ?? 0;

@@ -1,6 +1,6 @@
 // The console's state: the session, which it keeps open, and the routers that it discovers through it.
 
-import { type Address, isAlerting, type ThresholdEvent } from "./entities";
+import { type Address, isAlerting, type Link, type ThresholdEvent } from "./entities";
 import { type Interest, type Owner, Router } from "./router";
 import { type Credentials, Session } from "./session";
 
@@ -130,4 +130,10 @@ export class Network implements Owner {
       if (isWanted(id) && !this.polled.has(id)) this.polled.set(id, new Router(id, node, session, this));
     }
   }
+}
+
+/** Whether a link on an edge connection only stands for clients whose own links are known. */
+export function isProxy(network: Network, { connection }: Link): boolean {
+  if (connection?.role !== "edge" || !connection.container) return false;
+  return network.routers(connection.container).some((router) => router.links !== undefined);
 }

@@ -6,6 +6,7 @@ import { type Chart, Plot } from "../components/plot";
 import { type Column, Table } from "../components/table";
 import { bytes, compact, microseconds, plural } from "../format";
 import { type Address, addressName, isInUse, type Link, outstanding } from "../model/entities";
+import { isProxy } from "../model/network";
 import { href, type ViewProps } from "../route";
 import { addressStatus } from "./addresses";
 
@@ -84,7 +85,9 @@ export function AddressView({ network, route }: ViewProps): VNode {
     .filter((it) => it === address || isInUse(it));
   const links = network
     .routers()
-    .flatMap((it) => [...(it.links?.values() ?? [])].filter((link) => link.owningAddr === key));
+    .flatMap((it) =>
+      [...(it.links?.values() ?? [])].filter((link) => link.owningAddr === key && !isProxy(network, link)),
+    );
   const consumers = links.filter((link) => link.linkDir === "out");
   const senders = links.filter((link) => link.linkDir === "in");
   const isLoading = network.routers().some((it) => !it.links && !it.error);

@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 import { addressColumn, LINK_FIGURES, PEER, ROUTER } from "../components/columns";
 import { type Column, Table } from "../components/table";
 import { isInternal, type Link } from "../model/entities";
+import { isProxy } from "../model/network";
 import { href, type ViewProps } from "../route";
 
 function kind({ linkType, linkDir }: Link): string {
@@ -32,7 +33,9 @@ export function Links({ network, route }: ViewProps): VNode {
   const rows = routers
     .flatMap((router) => [...(router.links?.values() ?? [])])
     .filter((link) =>
-      connection ? String(link.connectionId) === connection : showsInternal || carriesClientMessages(link),
+      connection
+        ? String(link.connectionId) === connection
+        : showsInternal || (carriesClientMessages(link) && !isProxy(network, link)),
     );
   const empty = routers.some((router) => !router.links && !router.error) ? "Loading…" : "No links.";
   return (
