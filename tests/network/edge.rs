@@ -66,6 +66,16 @@ fn qdrouterd_edges_with_qdrouterd_interiors() {
 }
 
 #[test]
+fn stat_shows_all_interiors_from_an_edge() {
+    let a = Node::interior(Ringway(1), "A", &[]);
+    let b = Node::interior(Ringway(1), "B", &[&a]);
+    let edge = Node::edge(Ringway(1), "E", &[&b]);
+    b.wait_for_route("A", 1);
+    eventually("A can reply to E", || !a.find("router.address", "name", "HE").is_null());
+    assert_eq!(edge.stat(&["-n", "--all-routers"]).matches("(self)").count(), 2);
+}
+
+#[test]
 fn local_traffic_continues_without_an_uplink() {
     let mut interior = Node::interior(Ringway(1), "A", &[]);
     let edge = Node::edge(Ringway(2), "E", &[&interior]);

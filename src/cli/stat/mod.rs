@@ -200,7 +200,7 @@ struct Stat<'a> {
 
 impl Stat<'_> {
     fn run(&mut self) -> Result<String, Failure> {
-        let nodes = if self.arguments.all_routers { self.management_nodes()? } else { Vec::new() };
+        let nodes = if self.arguments.all_routers { self.interior_routers()? } else { Vec::new() };
         if self.arguments.json {
             let value = if nodes.len() > 1 { self.routers_as_json(&nodes)? } else { self.as_json()? };
             return Ok(format!("{value:#}\n"));
@@ -209,6 +209,23 @@ impl Stat<'_> {
             return self.routers_as_text(&nodes);
         }
         self.as_text(true)
+    }
+
+    /// Returns the management addresses of the interior routers. An edge knows none, so its interior is asked.
+    fn interior_routers(&mut self) -> Result<Vec<String>, Failure> {
+        let nodes = self.management_nodes()?;
+        if !nodes.is_empty() {
+            return Ok(nodes);
+        }
+        let connections =
+            self.agent.query(Some("org.apache.qpid.dispatch.connection"), &["role", "active", "container"], 0)?;
+        let uplink = connections.rows.iter().find_map(|row| match &row[..] {
+            [role, Value::Bool(true), Value::String(id)] if role == "edge" => Some(id),
+            _ => None,
+        });
+        let Some(interior) = uplink else { return Ok(nodes) };
+        self.agent.turn_to(&format!("_topo/0/{interior}/$management"))?;
+        self.management_nodes()
     }
 
     fn management_nodes(&mut self) -> Result<Vec<String>, Failure> {
