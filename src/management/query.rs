@@ -423,20 +423,27 @@ impl RowRead {
             let text = format!("{}: No name or identity provided", agent.schema().get(kind).long);
             return Err(refuse(Status::BadRequest, text));
         };
-        let number = |text: &str| text.parse().map(Wanted::Number).unwrap_or(Wanted::Key(text.to_owned()));
+        // The log and the console show these identities as `C1` and `L1`.
+        let number = |text: &str, prefix: char| {
+            text.strip_prefix(prefix)
+                .unwrap_or(text)
+                .parse()
+                .map(Wanted::Number)
+                .unwrap_or(Wanted::Key(text.to_owned()))
+        };
         let (table, wanted) = match agent.schema().get(kind).source {
             Source::Addresses => (Some(Table::Addresses), Wanted::Key(named.to_owned())),
             Source::Links => (
                 Some(Table::Links),
                 match identity {
-                    Some(identity) => number(identity),
+                    Some(identity) => number(identity, 'L'),
                     None => Wanted::Name(named.to_owned()),
                 },
             ),
             Source::Connections if identity.is_none() => {
                 return Err(refuse(Status::BadRequest, "Name not supported. Identity required"));
             }
-            Source::Connections => (Some(Table::Connections), number(named)),
+            Source::Connections => (Some(Table::Connections), number(named, 'C')),
             Source::Router => (Some(Table::Router), Wanted::Only),
             Source::Allocators => return Err(refuse(Status::NotFound, format!("No entity with {named}"))),
             _ => (None, Wanted::Key(named.to_owned())),

@@ -54,6 +54,22 @@ fn a_query_in_qdrouterds_short_form_has_qdrouterds_columns() {
 }
 
 #[test]
+fn identities_may_be_written_as_in_the_log() {
+    let (a, mut clients) = (Node::interior(Ringway(2), "A", &[]), Clients::default());
+    clients.receiver(a.port, Some("q"), 1);
+    let link = a.find("router.link", "owningAddr", "M0q");
+    for (entity, attribute, prefix, wrong) in
+        [("connection", "connectionId", 'C', 'L'), ("router.link", "identity", 'L', 'C')]
+    {
+        let identity = link[attribute].to_string().replace('"', "");
+        let read =
+            |prefix| a.call(&Request::new("READ").with("type", entity).with("identity", format!("{prefix}{identity}")));
+        assert_eq!(read(prefix).body["identity"], identity);
+        assert_eq!(read(wrong).status, 404);
+    }
+}
+
+#[test]
 fn traffic_takes_the_other_path_when_a_transit_router_is_killed() {
     let [a, mut b, c] = line();
     let expensive: String = [&a, &c].map(|node| connector(node.router_port, "inter-router; cost: 10")).concat();
