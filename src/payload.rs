@@ -46,13 +46,14 @@ struct Header {
 
 const _: () = assert!(std::mem::size_of::<Header>() <= DATA_OFFSET);
 
-/// Asks the processor to load a cache line. Does nothing except on x86-64.
+/// Asks the processor to load a value into its cache. Does nothing except on x86-64.
 #[inline(always)]
-pub(crate) fn prefetch(_address: *const u8) {
+pub(crate) fn prefetch<T>(_value: *const T) {
     #[cfg(target_arch = "x86_64")]
-    // SAFETY: SSE is part of x86-64, and a prefetch does not fault on any address.
-    unsafe {
-        std::arch::x86_64::_mm_prefetch(_address.cast(), std::arch::x86_64::_MM_HINT_T0)
+    for line in 0..size_of::<T>().div_ceil(64) {
+        use std::arch::x86_64::{_mm_prefetch, _MM_HINT_T0};
+        // SAFETY: SSE is part of x86-64, and a prefetch does not fault on any address.
+        unsafe { _mm_prefetch(_value.cast::<i8>().wrapping_add(64 * line), _MM_HINT_T0) }
     }
 }
 

@@ -168,6 +168,9 @@ impl Dispatch {
     #[inline]
     pub(super) fn next_group(&mut self, id: ConnectionId, link: LinkId, run: &Arrivals, items: &[Arrived]) -> Group {
         if let Some(group) = self.runs.groups.pop(&mut self.crossing.to) {
+            if let Some(address) = self.runs.groups.next_address() {
+                self.router.prefetch_address(address);
+            }
             return group;
         }
         let address = self.router.link_address(link);

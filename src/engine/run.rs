@@ -144,6 +144,9 @@ impl Engine {
                 delivery_id = follows;
                 continue;
             }
+            if first.is_other_link(bytes, rest) {
+                break;
+            }
             let Some((next_size, next_channel, next)) = whole_frame(rest, size_max) else { break };
             let alike = next.handle == first.handle && next.settled == first.settled;
             let is_next = next_channel == remote_channel && next.delivery_id == follows;

@@ -28,7 +28,7 @@ pub const NONE: Slot = u32::MAX;
 pub const OUTCOME_BYTES_MAX: usize = 1024 * 1024;
 
 /// How many records ahead of its use one is prefetched.
-pub const PREFETCH_DISTANCE: usize = 4;
+pub const PREFETCH_DISTANCE: usize = 8;
 
 /// Records that are counted in the account at once.
 const COUNTED_STEP: u32 = 64;
@@ -101,6 +101,7 @@ pub struct Delivery {
     /// Of a copy: none, its message has it.
     pub in_link: LinkId,
     pub out_link: LinkId,
+    /// A copy has its message here (see `parent`), so that its settlement reads one cache line.
     pub in_wire: WireDelivery,
     by_sender: Pair,
     /// Of a message, which is in no such list: its slowest copy as `next` (see `top`).
@@ -124,7 +125,7 @@ pub struct Delivery {
     pub unreleased: u32,
     /// Of a message: its copies; of a copy: its place among them by pace (see `place`).
     pub copies: List,
-    /// Of a message: how many of its copies aren't wholly sent; of a copy: its message (see `parent`).
+    /// Of a message: how many of its copies aren't wholly sent.
     pub unsent: u32,
 }
 
@@ -158,31 +159,41 @@ impl Delivery {
         }
     }
 
+    /// Marks a record as free. It holds no payload and no copies.
+    #[inline(always)]
+    fn retire(&mut self) {
+        debug_assert!(self.kind != Kind::Free && self.payload.ranges().is_empty() && self.copies.is_empty());
+        debug_assert!(self.unreleased == 0 && self.unsent == 0);
+        (self.flags, self.kind, self.stage) = (0, Kind::Free, Stage::Done);
+        self.generation = self.generation.wrapping_add(1);
+    }
+
     /// Of a copy: its message.
     #[inline]
     pub fn parent(&self) -> Slot {
         debug_assert!(self.kind == Kind::Copy);
-        self.unsent
+        self.in_wire.delivery_id
     }
 
     /// Makes it one of a message's copies, in no order yet.
     #[inline]
     pub fn set_parent(&mut self, message: Slot) {
-        self.unsent = message;
-        self.set_place(Place::NOWHERE);
+        self.in_wire.delivery_id = message;
+        debug_assert!(self.place() == Place::NOWHERE);
     }
 
     /// Of a copy: where it is in the order of its message's copies.
     #[inline]
     pub fn place(&self) -> Place {
         debug_assert!(self.kind == Kind::Copy);
-        Place { below: self.copies.head, previous: self.copies.tail, next: self.copies.len }
+        // `next` is inverted, so that `Place::NOWHERE` is stored as `List::EMPTY`.
+        Place { below: self.copies.head, previous: self.copies.tail, next: !self.copies.len }
     }
 
     #[inline]
     pub fn set_place(&mut self, place: Place) {
         debug_assert!(self.kind == Kind::Copy);
-        self.copies = List { head: place.below, tail: place.previous, len: place.next };
+        self.copies = List { head: place.below, tail: place.previous, len: !place.next };
     }
 
     /// Of a message: the slowest of its copies, once they are in order.
@@ -298,6 +309,9 @@ pub struct Deliveries {
     /// Slots of free records, the one freed last at the end. (Not a list through the records: so that the processor can fetch
     /// several at a time.)
     free: Vec<Slot>,
+    /// By slot: the record that was queued behind it. This dense array lets a walk prefetch records without loading
+    /// those in between. Entries may be stale.
+    successors: Vec<Slot>,
     live: u32,
     memory: Arc<Memory>,
     /// Records that count in the account: as many as live, and some.
@@ -337,6 +351,7 @@ impl Deliveries {
             encodings: BTreeMap::new(),
             outcome_bytes: 0,
             free: Vec::new(),
+            successors: Vec::new(),
             live: 0,
             memory,
             counted: 0,
@@ -407,15 +422,14 @@ impl Deliveries {
     #[inline(never)]
     fn grow(&mut self) -> Slot {
         self.records.push(Delivery::empty());
+        self.successors.push(NONE);
         (self.records.len() - 1) as Slot
     }
 
     /// Starts to load a record into the cache. With many deliveries in the router, few records are there. Any number is valid.
     #[inline(always)]
     pub fn prefetch(&self, slot: Slot) {
-        let record = self.records.as_ptr().wrapping_add(slot as usize).cast::<u8>();
-        prefetch(record);
-        prefetch(record.wrapping_add(64));
+        prefetch(self.records.as_ptr().wrapping_add(slot as usize));
     }
 
     #[inline(always)]
@@ -461,7 +475,11 @@ impl Deliveries {
         (record.bytes, record.message_format) = (from.bytes, from.message_format);
         record.flags = from.flags & (SETTLED | PRESETTLED | COMPLETE) | DEPTH;
         record.unreleased = from.payload.len() as u32;
-        record.payload = from.payload.clone();
+        match from.payload.ranges() {
+            // Built in place: a clone passes through the stack, which stalls the copy into the record.
+            [range] => record.payload = range.clone().into(),
+            _ => record.payload.append(from.payload.clone()),
+        }
         from.unsent += 1;
         let mut copies = from.copies;
         self.push_back(By::Sender, &mut copies, copy);
@@ -469,18 +487,17 @@ impl Deliveries {
         self.push_back(By::Consumer, queue, copy);
     }
 
-    /// Frees a copy that is in no consumer's list. Returns whether it was its message's last.
+    /// Frees a copy that is in no consumer's list and holds no payload. Returns whether it was its message's last.
     #[inline(always)]
     pub fn remove_copy(&mut self, copy: Slot) -> bool {
         let message = self[copy].parent();
         if self[message].top() != NONE {
-            self[copy].unreleased = 0;
             self.leave_order(copy);
         }
         let mut copies = self[message].copies;
         self.unlink(By::Sender, &mut copies, copy);
         self[message].copies = copies;
-        self.remove(copy);
+        self.release(copy);
         copies.is_empty()
     }
 
@@ -571,14 +588,16 @@ impl Deliveries {
         self.unlink_run(By::Sender, lists.0, slots.clone());
         self.unlink_run(By::Consumer, lists.1, slots.clone());
         let (mut arrived, mut count) = (Time::ZERO, 0);
-        for slot in slots {
+        for slot in slots.clone() {
             let its = self[slot].arrived;
             if its != arrived && count > 0 {
                 each(arrived, std::mem::take(&mut count));
             }
             (arrived, count) = (its, count + 1);
-            self.release(slot);
+            self[slot].retire();
         }
+        self.uncount(slots.len());
+        self.free.extend(slots);
         each(arrived, count);
     }
 
@@ -595,18 +614,17 @@ impl Deliveries {
     }
 
     /// Frees a record that is in no list and holds no payload and no copies.
-    #[inline]
+    #[inline(always)]
     fn release(&mut self, slot: Slot) {
-        let record = &mut self.records[slot as usize];
-        debug_assert!(record.kind != Kind::Free && record.payload.ranges().is_empty() && record.copies.is_empty());
-        debug_assert!(record.unreleased == 0 && record.unsent == 0);
-        record.flags = 0;
-        record.kind = Kind::Free;
-        record.stage = Stage::Done;
-        record.generation = record.generation.wrapping_add(1);
+        self[slot].retire();
         self.free.push(slot);
-        self.live -= 1;
-        if self.counted - self.live >= 2 * COUNTED_STEP {
+        self.uncount(1);
+    }
+
+    #[inline(always)]
+    fn uncount(&mut self, freed: usize) {
+        self.live -= freed as u32;
+        while self.counted - self.live >= 2 * COUNTED_STEP {
             self.count_fewer();
         }
     }
@@ -660,6 +678,9 @@ impl Deliveries {
     #[inline]
     pub fn push_back(&mut self, by: By, list: &mut List, slot: Slot) {
         *self.pair(by, slot) = Pair { previous: list.tail, next: NONE };
+        if let (By::Consumer, Some(successor)) = (by, self.successors.get_mut(list.tail as usize)) {
+            *successor = slot;
+        }
         self.append(by, list, slot, slot, 1);
     }
 
@@ -718,6 +739,22 @@ impl Deliveries {
             }
             at = self.next(by, slot);
             Some(slot)
+        })
+    }
+
+    /// Returns the first `most` slots of a queue of waiting deliveries or copies, and prefetches their records.
+    #[inline(always)]
+    pub fn front_of(&self, queue: &List, most: usize) -> impl Iterator<Item = Slot> + '_ {
+        let (mut at, mut ahead, count) = (queue.head, queue.head, most.min(queue.len as usize));
+        let mut prefetch_next = move || {
+            ahead = self.successors.get(ahead as usize).map_or(NONE, |slot| *slot);
+            self.prefetch(ahead);
+        };
+        (1..count.min(PREFETCH_DISTANCE)).for_each(|_| prefetch_next());
+        (0..count).map(move |_| {
+            prefetch_next();
+            let next = self.next(By::Consumer, at);
+            std::mem::replace(&mut at, next)
         })
     }
 

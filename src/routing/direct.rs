@@ -180,8 +180,8 @@ impl Router {
             return None;
         }
         let (count, bytes) = self.match_run(items);
-        if let Some(ahead) = items.get(count + PREFETCH_DISTANCE) {
-            self.deliveries.prefetch(ahead.delivery.index);
+        if count < items.len() {
+            self.prefetch_settlements(items, count);
         }
         let items = &items[..count];
         let record = &self.deliveries[items.first()?.delivery.index];
@@ -218,6 +218,24 @@ impl Router {
             self.replenish_edge(out_link);
         }
         Some(Told { port, session, count: items.len() })
+    }
+
+    /// Prepares for the batches behind the first `count` items, which are usually as short and have other addresses.
+    #[inline(never)]
+    fn prefetch_settlements(&self, items: &[Settled], count: usize) {
+        let ahead = items.iter().skip(count.max(PREFETCH_DISTANCE)).take(count.min(PREFETCH_DISTANCE));
+        ahead.for_each(|item| self.deliveries.prefetch(item.delivery.index));
+        if let Some(slot) = self.deliveries.slot(items[count].delivery) {
+            self.prefetch_address(self.deliveries[slot].address);
+        }
+    }
+
+    /// Starts to load an address that is needed next.
+    #[inline]
+    pub(crate) fn prefetch_address(&self, id: AddressId) {
+        if let Some(address) = self.addresses.get(id) {
+            crate::payload::prefetch::<Address>(address);
+        }
     }
 
     /// How many of these, from the first on, are usual and went from one sender to one consumer, and the bytes of all of them.

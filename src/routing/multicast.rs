@@ -44,6 +44,7 @@ impl Router {
     pub(super) fn fan_out_all(&mut self, messages: &[Slot]) {
         let Some(&first) = messages.first() else { return };
         let id = self.deliveries[first].address;
+        let bytes = messages.iter().map(|message| self.deliveries[*message].bytes).sum();
         let mut is_packed = false;
         let (path, source) = (self.path_of(first), self.source_of(first));
         let consumers = self.addresses.get(id).map_or(0, |address| address.consumers.len());
@@ -73,7 +74,7 @@ impl Router {
                     self.deliveries[message].payload = payload;
                 }
             }
-            self.make_copies(messages, id, link_id);
+            self.make_copies(messages, bytes, id, link_id);
             if is_hop {
                 for &message in messages {
                     self.network.set_targets(self.deliveries[message].copies.tail, targets);
@@ -121,12 +122,14 @@ impl Router {
         self.log_loss(self.deliveries[message].address, super::backlog::Loss::Missed);
     }
 
-    fn make_copies(&mut self, messages: &[Slot], address_id: AddressId, link_id: LinkId) {
+    /// `bytes` is the size of all `messages` together.
+    fn make_copies(&mut self, messages: &[Slot], bytes: u64, address_id: AddressId, link_id: LinkId) {
         let Some(Address { depth, rest, .. }) = self.addresses.get_mut(address_id) else { return };
         let Some(consumer) = self.links.get_mut(link_id).and_then(|link| link.consumer_mut()) else { return };
         let is_first = consumer.queue.is_empty();
+        let sizes = messages.iter().map(|message| self.deliveries[*message].bytes);
+        depth.added_run(sizes, bytes, |edge| self.edges.raise(rest.clone(), edge));
         for &message in messages {
-            depth.added(1, self.deliveries[message].bytes, |edge| self.edges.raise(rest.clone(), edge));
             self.deliveries.insert_copy(message, link_id, &mut consumer.queue);
         }
         let last = consumer.queue.tail;
@@ -303,6 +306,7 @@ impl Router {
         let message = record.parent();
         let sent = record.is(SENT);
         let before = std::mem::take(&mut record.unreleased);
+        record.payload = Payload::new();
         if record.is(OUT_SETTLED) {
             // A consumer that is sent settled copies takes them.
             self.rank_settled(copy);

@@ -103,7 +103,7 @@ impl Router {
         });
         let (port, outlet) = (link.port, Outlet { port: link.port, label });
         let most = consumer.room().min(consumer.told_room.max(1)) as usize;
-        for slot in self.deliveries.list(By::Consumer, &consumer.queue).take(most.min(RUN_MAX)) {
+        for slot in self.deliveries.front_of(&consumer.queue, most.min(RUN_MAX)) {
             let copy = &self.deliveries[slot];
             let is_contiguous = matches!(copy.payload.ranges(), [range] if range.len() as u64 == copy.bytes);
             if copy.flags & !STUCK != flags
@@ -113,6 +113,7 @@ impl Router {
             {
                 break;
             }
+            self.deliveries.prefetch(copy.parent());
             items.push(Arrived {
                 delivery_id: 0,
                 start: 0,
@@ -166,7 +167,10 @@ impl Router {
             let copy = &self.deliveries[self.deliveries.slot(item.delivery)?];
             let is_sent =
                 copy.stage == Stage::Assigned && copy.flags & (SENT | SENDING | OUT_SETTLED | COUNTED) == SENT;
-            (copy.kind == Kind::Copy && is_sent).then_some(copy.out_link)
+            (copy.kind == Kind::Copy && is_sent).then(|| {
+                self.deliveries.prefetch(copy.parent());
+                copy.out_link
+            })
         };
         let link_id = sent_copy(items.first()?)?;
         let count = items.iter().take_while(|item| sent_copy(item) == Some(link_id)).count();

@@ -5,7 +5,7 @@
 
 use crate::ids::{AddressId, Port, WireDelivery};
 use crate::limits::COPY_BYTES_MAX;
-use crate::payload::{Payload, Range};
+use crate::payload::{prefetch, Payload, Range};
 use crate::routing::address::Address;
 use crate::routing::arrival::PACKED_BYTES_MAX;
 use crate::routing::backlog::Destination;
@@ -109,16 +109,11 @@ impl Router {
         let flags = WAITS | if settled { SETTLED | PRESETTLED } else { 0 } | if inlet.settled { 0 } else { OPEN };
         let mut bytes = 0;
         for item in items.iter_mut() {
-            let slot = self.deliveries.insert(Kind::Single, Stage::Waiting, self.now);
-            self.deliveries.push_back(By::Sender, &mut sender.deliveries, slot);
+            let slot =
+                self.deliveries.insert_arrival(Kind::Single, inlet, address_id, item, &mut sender.deliveries, self.now);
             self.deliveries.push_back(By::Consumer, &mut address.waiting, slot);
-            item.delivery = self.deliveries.id(slot);
             let record = &mut self.deliveries[slot];
-            (record.in_link, record.address) = (inlet.link, address_id);
-            record.in_wire = WireDelivery { session: inlet.session, delivery_id: item.delivery_id };
-            record.message_format = inlet.message_format;
             record.flags = flags;
-            (record.bytes, record.unreleased) = (item.bytes.into(), item.bytes);
             let (start, end) = (item.start as usize, (item.start + item.bytes) as usize);
             record.payload = if (item.bytes as usize) < below {
                 self.packer.pack(&frames.as_slice()[start..end]).into()
@@ -132,17 +127,8 @@ impl Router {
         if address.gets_work() {
             self.work.push_back(address_id);
         }
-        if let Some(fixed) = &mut sender.fixed {
-            fixed.arrived_run(count);
-            if fixed.unused() == 0 {
-                sender.activity.dry_since = self.now;
-            }
-            if let Some(path) = path {
-                items.iter().for_each(|item| self.network.set_path(item.delivery.index, path));
-                address.transit.received += u64::from(count);
-                self.network.transit.received += u64::from(count);
-            }
-            self.mark_dirty(inlet.link);
+        if sender.fixed.is_some() {
+            self.count_anonymous(inlet.link, address_id, items);
             self.queued(items[0].delivery.index);
         }
         items.len()
@@ -216,7 +202,7 @@ impl Router {
         let outlet = Outlet { port, label: consumer.is_hop.then(|| address.label(sender, settled && !goes_settled)) };
         // The address's credit hears of room that it doesn't know of in between.
         let most = turns.min(consumer.room()).min(consumer.told_room.max(1)) as usize;
-        for slot in self.deliveries.list(By::Consumer, &address.waiting).take(most.min(RUN_MAX)) {
+        for slot in self.deliveries.front_of(&address.waiting, most.min(RUN_MAX)) {
             let record = &self.deliveries[slot];
             let is_alike = record.in_link == in_link
                 && record.message_format == message_format
@@ -228,6 +214,8 @@ impl Router {
             if !is_alike || !is_usual || !is_in_one || is_slow || record.in_wire.session != in_wire.session {
                 break;
             }
+            // The hardware prefetches the rest of a longer payload.
+            prefetch(record.payload.ranges()[0].as_slice().as_ptr().cast::<[u8; 192]>());
             let (delivery_id, bytes) = (record.in_wire.delivery_id, record.bytes as u32);
             items.push(Arrived { delivery_id, start: 0, bytes, delivery: self.deliveries.id(slot) });
             // What it doesn't take needn't be looked at each time.

@@ -65,5 +65,6 @@ impl<'a> Preamble<'a> {
 /// Whether `message` certainly has exactly this preamble.
 #[inline(always)]
 pub(crate) fn has_preamble(message: &[u8], preamble: &[u8]) -> bool {
-    matches!(message.strip_prefix(preamble), Some([code::DESCRIBED, code::SMALL_ULONG, 0x73..=0x78, ..]))
+    let bare = if preamble.is_empty() { Some(message) } else { message.strip_prefix(preamble) };
+    matches!(bare, Some([code::DESCRIBED, code::SMALL_ULONG, 0x73..=0x78, ..]))
 }

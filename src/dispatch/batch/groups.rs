@@ -7,7 +7,7 @@ use super::Group;
 use crate::dispatch::envelope::Finding;
 use crate::dispatch::{find, Dispatch};
 use crate::engine::Arrivals;
-use crate::ids::{ConnectionId, LinkId};
+use crate::ids::{AddressId, ConnectionId, LinkId};
 use crate::policy::AddressBuffer;
 use crate::routing::owner_of;
 use crate::run::Arrived;
@@ -40,6 +40,12 @@ impl Groups {
             self.names[name.clone()].clone_into(to);
         }
         Some(*group)
+    }
+
+    /// Returns the address of the group that `pop` takes next.
+    #[inline]
+    pub(super) fn next_address(&self) -> Option<AddressId> {
+        self.found.get(self.next)?.0.address
     }
 }
 

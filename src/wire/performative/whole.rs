@@ -32,6 +32,14 @@ impl Whole {
         &body[self.tag_at + 2..][..self.tag_bytes]
     }
 
+    /// Whether the frame at the start of `next` seems to have another handle than `frame`, which this was read from. It
+    /// compares the encoding of the list and the handle's last byte.
+    #[inline(always)]
+    pub(crate) fn is_other_link(&self, frame: &[u8], next: &[u8]) -> bool {
+        let is_same = |at: usize| frame.get(HEADER_BYTES + at) == next.get(HEADER_BYTES + at);
+        !is_same(self.id_at - 1) && is_same(3)
+    }
+
     /// Reads the transfer at the begin of a frame's body, where it is such a one.
     #[inline(always)]
     pub fn read(body: &[u8]) -> Option<Whole> {
