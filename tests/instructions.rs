@@ -136,10 +136,10 @@ mod paths {
     /// Each path with its limit of instructions per message sent, in the `release-fast` profile: about 15% above
     /// the count, to allow for other compiler versions.
     pub const PATHS: [(&str, Workload, f64); 4] = [
-        ("dispatch/anonymous", Workload::Anonymous, 6600.0),
-        ("dispatch/multicast-8", Workload::Multicast, 17_000.0),
-        ("dispatch/cross-shard", Workload::CrossShard, 9100.0),
-        ("dispatch/three-routers", Workload::Transit, 4900.0),
+        ("dispatch/anonymous", Workload::Anonymous, 5750.0),
+        ("dispatch/multicast-8", Workload::Multicast, 11_600.0),
+        ("dispatch/cross-shard", Workload::CrossShard, 4050.0),
+        ("dispatch/three-routers", Workload::Transit, 4700.0),
     ];
 
     #[test]
