@@ -207,7 +207,9 @@ fn a_soak_ends_as_it_began() {
     let both = |of: fn(&Sample) -> f64| (median(first, of), median(&last, of));
     let (memory, descriptors) = (both(|sample| sample.memory_kib as f64), both(|sample| sample.descriptors as f64));
     let latency = both(|sample| sample.p50);
-    assert!(memory.1 <= memory.0 * 1.1 + 4.0 * 1024.0, "memory grew: {memory:?} KiB");
+    // A scheduling stall can grow the receive buffers to their 16 MiB limit after a short run's only warm samples.
+    let margin_mib = if seconds <= 60 { 20.0 } else { 4.0 };
+    assert!(memory.1 <= memory.0 * 1.1 + margin_mib * 1024.0, "memory grew: {memory:?} KiB");
     assert!(descriptors.1 <= descriptors.0 + 3.0, "descriptors grew: {descriptors:?}");
     // A short one shares its cores with other tests, and their latency is what it would judge.
     assert!(seconds <= 60 || latency.1 <= latency.0 * 2.0 + 1_000.0, "latency grew: {latency:?} µs");
