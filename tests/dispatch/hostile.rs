@@ -1,5 +1,6 @@
 //! Peers that mean harm, at dispatch: what they do costs them, and not the others.
 
+use crate::cpu_timer::CpuTimer;
 use crate::support::client::{first, source, target, wide_open, Client};
 use ringway::dispatch::Dispatch;
 use ringway::engine::Settings;
@@ -9,7 +10,7 @@ use ringway::routing::{FlowControl, RouterSettings, Treatment};
 use ringway::time::Time;
 use ringway::wire::performative::{Attach, Disposition, Flow, Performative, Role, Transfer};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 struct World {
     dispatch: Dispatch,
@@ -402,7 +403,7 @@ fn go_on(world: &mut World, sender: usize, frames: u32, payload: &[u8]) -> Durat
             let transfer = Transfer { handle: frame % 2, more: true, ..Transfer::default() };
             world.client(sender).transfer(0, transfer, payload);
         }
-        let start = Instant::now();
+        let start = CpuTimer::start();
         world.turn();
         took += start.elapsed();
         let ended = world.client(sender).briefs().iter().any(|brief| brief.starts_with("end"));

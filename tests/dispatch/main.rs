@@ -6,6 +6,8 @@ mod support;
 mod annotations;
 #[cfg(feature = "sim")]
 mod bursts;
+#[path = "../support/cpu_timer.rs"]
+mod cpu_timer;
 mod hostile;
 mod shards;
 mod trace;

@@ -686,7 +686,7 @@ fn a_sender_settles_its_deliveries_elsewhere() {
     settle(&mut mesh, 0, 15);
     assert_eq!(told(&mut mesh, &mut limit, 8, 19), 4);
     send(&mut mesh, &mut limit, 20..COUNT);
-    let begun = std::time::Instant::now();
+    let begun = crate::cpu_timer::CpuTimer::start();
     settle(&mut mesh, 0, COUNT - 2);
     assert!(begun.elapsed() < Duration::from_secs(2), "{:?}", begun.elapsed());
     assert_eq!(told(&mut mesh, &mut limit, 20, COUNT - 1), 1);

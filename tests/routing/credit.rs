@@ -1,5 +1,6 @@
 //! Senders' credit follows the consumers', end to end through the router.
 
+use crate::cpu_timer::CpuTimer;
 use crate::support::*;
 use ringway::ids::LinkId;
 use ringway::limits::STREAM_BYTES_MIN;
@@ -10,7 +11,7 @@ use ringway::routing::credit::{AddressCredit, CreditSettings};
 use ringway::routing::{AddressAttributes, AddressRules, FlowControl, Marks, RouterSettings};
 use ringway::time::Time;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 fn share(slack: u32) -> Bench {
     Bench::new(RouterSettings { flow_control: FlowControl::Share, credit_slack_percent: slack, ..settings() })
@@ -335,7 +336,7 @@ fn a_flow_behind_a_drain_costs_the_same_beside_many_commands() {
         }
         bench.take();
         (0..outcomes).for_each(|at| bench.accept(at));
-        let begin = Instant::now();
+        let begin = CpuTimer::start();
         for consumer in &consumers {
             bench.router.credit(*consumer, 0, 10, false, bench.now);
         }
@@ -467,7 +468,7 @@ fn a_drain_costs_the_same_beside_many_idle_senders() {
         (1..5).for_each(|round| credit.tick(Time::from_millis(round * 1_000)));
         credit.check_invariants();
         shortest(|| {
-            let begin = Instant::now();
+            let begin = CpuTimer::start();
             for _ in 0..1_000 {
                 credit.consumer_drain(consumer, 1, Time::from_millis(5_000));
                 assert_eq!(credit.poll_grant(), None);
@@ -487,7 +488,7 @@ fn an_answer_to_a_drain_costs_the_same_beside_many_others() {
         let mut credit = AddressCredit::new(CreditSettings::default());
         let consumers: Vec<_> = (0..consumers).map(|_| credit.consumer_joined(250)).collect();
         shortest(|| {
-            let begin = Instant::now();
+            let begin = CpuTimer::start();
             consumers.iter().for_each(|consumer| credit.consumer_drain(*consumer, 1, Time::ZERO));
             let answered = std::iter::from_fn(|| credit.poll_drained());
             assert!(answered.eq(consumers.iter().copied()));

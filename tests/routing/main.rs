@@ -3,6 +3,8 @@
 mod addresses;
 mod balance;
 mod counters;
+#[path = "../support/cpu_timer.rs"]
+mod cpu_timer;
 mod credit;
 mod edges;
 mod loss;

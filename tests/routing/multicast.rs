@@ -1,5 +1,6 @@
 //! Multicast: a copy each, one outcome.
 
+use crate::cpu_timer::CpuTimer;
 use crate::support::*;
 use ringway::ids::{ConnectionId, LinkId, SessionNumber};
 use ringway::limits::{SESSION_INCOMING_BYTES, STREAM_BYTES_MIN};
@@ -7,7 +8,7 @@ use ringway::link::{Direction, ReceiverSettleMode, SenderSettleMode};
 use ringway::outcome::{State, StateKind};
 use ringway::routing::Output;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 fn group(consumers: usize, credit: u32) -> (Bench, ConnectionId, LinkId, Vec<LinkId>) {
     group_of(100, consumers, credit)
@@ -459,14 +460,15 @@ fn what_a_consumer_takes_of_a_stream_costs_no_look_at_all_the_others() {
         let stream = bench.begin(sender, 0, false, &"x".repeat(STREAM_BYTES_MIN / 2));
         bench.take();
         let mut copies = Vec::new();
-        let begun_at = Instant::now();
+        let begun_at = CpuTimer::start();
         bench.more(stream, &"x".repeat(STREAM_BYTES_MIN / 2), false);
         while let Some(output) = bench.router.poll_output() {
             if let Output::Send { delivery, .. } = output {
                 copies.push(delivery);
             }
         }
-        let sent_at = Instant::now();
+        let making = begun_at.elapsed();
+        let sent_at = CpuTimer::start();
         assert_eq!(copies.len(), CONSUMERS);
         // One after the other, and then one alone, the last.
         let alone = std::iter::repeat_n(&copies[CONSUMERS - 1], CONSUMERS);
@@ -474,7 +476,7 @@ fn what_a_consumer_takes_of_a_stream_costs_no_look_at_all_the_others() {
             bench.router.payload_sent(*copy, 1, false, bench.now);
             while bench.router.poll_output().is_some() {}
         }
-        let (making, taking) = (sent_at - begun_at, sent_at.elapsed());
+        let taking = sent_at.elapsed();
         bench.close_all(&[connection]);
         (taking < 10 * making, taking, making)
     };
