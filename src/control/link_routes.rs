@@ -8,6 +8,7 @@ use crate::dispatch::link_route::{route_key, ContainerEvent, LinkRoute, Registry
 use crate::link::Direction;
 use crate::log::{Level, Module};
 use crate::management::{Datum, Edit, Entity, Response, Status};
+use crate::network::NeighborConnection;
 use crate::routing::AddressMatch;
 use crate::shard::Setup;
 use std::cell::RefCell;
@@ -87,14 +88,23 @@ impl Management {
 
     pub(super) fn handle_container_event(self: &Rc<Self>, event: ContainerEvent) {
         let mut registry = self.services.link_routes.registry.borrow_mut();
+        let mut opened = None;
         match event {
-            ContainerEvent::Opened(container) => registry.add_container(container),
+            ContainerEvent::Opened(container) => {
+                opened = Some(container.connection);
+                registry.add_container(container);
+            }
             ContainerEvent::Closed(number) => {
                 registry.remove_container(number).into_iter().for_each(|route| self.agent.borrow_mut().forget(route));
             }
         }
         let management = self.clone();
-        tokio::task::spawn_local(async move { management.publish_link_routes().await });
+        tokio::task::spawn_local(async move {
+            management.publish_link_routes().await;
+            if let Some(NeighborConnection { shard, id }) = opened {
+                management.shards.run(shard.0.into(), move |dispatch, _| dispatch.container_published(id)).await;
+            }
+        });
     }
 
     /// Creates or deletes a `linkRoute`, or a route scoped to connection `[Cn]`.

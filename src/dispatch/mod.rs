@@ -134,6 +134,8 @@ struct Peer {
     routed: Option<Box<link_route::RoutedLinks>>,
     /// The control thread knows it as a container.
     is_container: bool,
+    /// A container's output, and with it our open, waits until every shard knows its link routes.
+    awaits_routes: bool,
     /// Its attaches that wait for an address lookup.
     lookups: u32,
     /// Present on a connection that carries messages to another router.
@@ -207,6 +209,7 @@ impl Peer {
             message_tap: None,
             routed: None,
             is_container: false,
+            awaits_routes: false,
             lookups: 0,
             neighbor: None,
             edge: None,
@@ -746,7 +749,7 @@ impl Dispatch {
     /// What there is to send. Its buffers are the driver's until `transmitted` gives them back.
     #[inline]
     pub fn poll_transmit(&mut self, id: ConnectionId) -> Option<Transmit> {
-        let peer = find(&mut self.peers, id)?;
+        let peer = find(&mut self.peers, id).filter(|peer| !peer.awaits_routes || peer.engine.is_closed())?;
         if peer.engine.has_noted() {
             self.outputs.lend(&mut peer.engine, &mut peer.output_bytes);
         }

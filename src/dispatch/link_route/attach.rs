@@ -109,10 +109,12 @@ impl Dispatch {
         };
         self.update_route_proxy(&update.key);
         if self.shard == ShardId(0) && self.router.mode() == Mode::Interior {
-            self.notify(Notification::Network(NetworkEvent::LocalAddresses(vec![AddressDelta {
-                key: update.key.clone(),
-                change,
-            }])));
+            // One event, so that other routers learn both directions of a container's route together.
+            let delta = AddressDelta { key: update.key.clone(), change };
+            match self.notifications.back_mut() {
+                Some(Notification::Network(NetworkEvent::LocalAddresses(deltas))) => deltas.push(delta),
+                _ => self.notify(Notification::Network(NetworkEvent::LocalAddresses(vec![delta]))),
+            }
         }
     }
 

@@ -1,6 +1,6 @@
 //! Connections that link routes and autolinks may use. They stay on their shard, so their ids are stable.
 
-use crate::dispatch::{find, Dispatch, Notification, Peer};
+use crate::dispatch::{find, note_pending, Dispatch, Notification, Peer};
 use crate::ids::{ConnectionId, ShardId};
 use crate::link::Role;
 use crate::network::NeighborConnection;
@@ -75,11 +75,22 @@ impl Dispatch {
     /// Call it when any connection has opened.
     pub(in crate::dispatch) fn container_opened(&mut self, id: ConnectionId) {
         let peer = find(&mut self.peers, id).filter(|peer| peer.facts.profile.role == Role::RouteContainer);
-        let announcement = peer.and_then(|peer| peer.announce(self.shard));
+        let announcement = peer.and_then(|peer| {
+            peer.awaits_routes = !peer.facts.profile.is_connector && self.link_routes.route_count > 0;
+            peer.announce(self.shard)
+        });
         if let Some(Notification::Container(ContainerEvent::Opened(container))) = &announcement {
             self.autolinks.container_opened(container.clone(), self.router.now());
         }
         self.notifications.extend(announcement);
+    }
+
+    /// Call it for each [`ContainerEvent::Opened`], once every shard has the updates that it caused.
+    pub(crate) fn container_published(&mut self, id: ConnectionId) {
+        if let Some(peer) = find(&mut self.peers, id) {
+            peer.awaits_routes = false;
+            note_pending(&mut self.pending, peer);
+        }
     }
 
     /// Call it when any connection has closed.

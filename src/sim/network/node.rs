@@ -75,6 +75,7 @@ pub(super) struct Node {
     shards: Vec<Shard>,
     topology: Topology,
     link_routes: Registry,
+    new_containers: Vec<crate::network::NeighborConnection>,
     random: Random,
     pub observer: fn(bool),
 }
@@ -107,6 +108,7 @@ impl Node {
             topology,
             random,
             link_routes: Registry::default(),
+            new_containers: Vec::new(),
             observer: |_| {},
         }
     }
@@ -208,6 +210,11 @@ impl Node {
                 shard.has_work = true;
             }
         }
+        for container in self.new_containers.drain(..) {
+            let shard = &mut self.shards[usize::from(container.shard.0)];
+            shard.dispatch.container_published(container.id);
+            shard.has_work = true;
+        }
         while self.topology.poll_log().is_some() {}
     }
 
@@ -243,7 +250,10 @@ impl Node {
         shard.dispatch.flush_notifications(|notification| {
             match notification {
                 Notification::Network(event) => self.topology.handle_event(event, now),
-                Notification::Container(ContainerEvent::Opened(container)) => self.link_routes.add_container(container),
+                Notification::Container(ContainerEvent::Opened(container)) => {
+                    self.new_containers.push(container.connection);
+                    self.link_routes.add_container(container);
+                }
                 Notification::Container(ContainerEvent::Closed(number)) => {
                     drop(self.link_routes.remove_container(number))
                 }

@@ -135,6 +135,31 @@ fn request(operation: &str, kind: &str, body: Value) -> Request {
 }
 
 #[test]
+fn a_container_that_has_opened_has_its_routes_and_they_spread_together() {
+    let (port, rounds) = (free_port(), 20);
+    let sections: String = (0..rounds).map(|n| routes(&format!("prefix: q{n}; containerId: c{n}"))).collect();
+    let near = Node::start(RINGWAY, "interior", "A", &(listener(port, "route-container") + &sections));
+    let trace = section("log", "module: ROUTER_MA; enable: trace+");
+    let far = Node::start(RINGWAY, "interior", "B", &(connector(near.router_port, "inter-router") + &trace));
+    far.wait_for_route("A", 1);
+    let mut containers = Clients::default();
+    for n in 0..rounds {
+        let (mut client, address) = (Clients::default(), format!("q{n}"));
+        client.connect(near.port, "client");
+        containers.connect(port, &format!("c{n}"));
+        client.attach(Source::default(), Target { address: Some(&address), ..Target::default() }, None);
+        client.pump();
+        eventually("the link is routed", || {
+            assert!(!near.log().contains("qd:no-route-to-dest"));
+            !near.find("router.link", "owningAddr", &format!("M0{address}")).is_null()
+        });
+        eventually("the route spreads", || !far.find("router.address", "name", &format!("D{address}")).is_null());
+    }
+    far.wait_for_log(" add=2 ");
+    assert!(!far.log().contains(" add=1 "));
+}
+
+#[test]
 fn routes_are_created_shown_and_deleted_at_run_time() {
     let broker = start_broker();
     let node = Node::start(RINGWAY, "standalone", "router", &connector(broker.port, "route-container"));
