@@ -4,7 +4,6 @@
 //! a run here is what `delivery` and `assign_next` do to one delivery after another; what isn't usual changes nothing here.
 
 use crate::ids::{AddressId, Port, WireDelivery};
-use crate::limits::COPY_BYTES_MAX;
 use crate::payload::{prefetch, Payload, Range};
 use crate::routing::address::Address;
 use crate::routing::arrival::PACKED_BYTES_MAX;
@@ -99,9 +98,6 @@ impl Router {
         }
         // What goes on soon needn't be copied.
         let below = if address.candidates.is_empty() && path.is_none() { below } else { 0 };
-        // A batch that fills much of its chunk wastes little by keeping it, and large payloads are then sent in place.
-        let span = items[items.len() - 1].start.saturating_sub(items[0].start) as usize;
-        let below = if span >= 4 * below { below.min(COPY_BYTES_MAX) } else { below };
         for counters in [&mut link.counters, &mut address.counters, &mut self.totals] {
             counters.arrived_run(count, settled);
         }
