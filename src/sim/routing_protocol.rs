@@ -119,6 +119,7 @@ pub fn run(seed: u64, routers: usize, faults: usize) {
     // Without loss, convergence must not wait for a periodic RA.
     network.advance(Duration::from_millis(3500));
     network.check(seed);
+    network.check_capacities(seed);
     let is_lossy = routers <= 16 && network.random.percent(50);
     network.loss_percent = if is_lossy { 20 } else { 0 };
     for _ in 0..faults {
@@ -129,6 +130,9 @@ pub fn run(seed: u64, routers: usize, faults: usize) {
     network.loss_percent = 0;
     network.advance(Duration::from_secs(if is_lossy { 45 } else { 12 }));
     network.check(seed);
+    // Advertisements can be lost until the routes agree. They are repeated within the refresh interval and a tick.
+    network.advance(Duration::from_secs(11));
+    network.check_capacities(seed);
     // Nothing converges with lying routers, but the shards must still get consistent updates.
     network.corruption_percent = 20;
     for _ in 0..if is_lossy { faults } else { 0 } {
@@ -303,6 +307,19 @@ impl Network {
                 };
                 hops += self.check_path(from, to, distance, &context);
                 expected.extend(target.addresses.iter().map(|key| (index, key.clone())));
+            }
+            assert_eq!(source.remote_addresses, expected, "seed {seed}: the addresses known to R{from}");
+        }
+        let routes = self.routers.iter().flat_map(|router| router.table.iter());
+        let origins: usize = routes.map(|(_, route)| route.valid_origins.iter().count()).sum();
+        assert_eq!(origins, hops, "seed {seed}: an origin is valid on a router outside its path");
+    }
+
+    fn check_capacities(&self, seed: u64) {
+        for source in &self.routers {
+            for target in self.routers.iter().filter(|target| source.route_to(target).is_some()) {
+                let context = format!("seed {seed} at {:?}, {} to {}", self.now, source.id, target.id);
+                let index = source.table.index_of(&target.id).expect(&context);
                 for (key, theirs) in &target.capacities {
                     let ours = source.capacities.get(key).copied().unwrap_or_default();
                     if ours.senders * theirs.window + ours.window * theirs.senders > 0 {
@@ -314,11 +331,7 @@ impl Network {
                     }
                 }
             }
-            assert_eq!(source.remote_addresses, expected, "seed {seed}: the addresses known to R{from}");
         }
-        let routes = self.routers.iter().flat_map(|router| router.table.iter());
-        let origins: usize = routes.map(|(_, route)| route.valid_origins.iter().count()).sum();
-        assert_eq!(origins, hops, "seed {seed}: an origin is valid on a router outside its path");
     }
 
     /// Follows the next hops and returns their number.
