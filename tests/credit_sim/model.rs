@@ -40,11 +40,24 @@ pub struct Habit {
     pub settled: bool,
     /// It gives no credit by itself (a poller).
     pub by_hand: bool,
+    /// Sends its flow before its dispositions, as Proton does.
+    pub credit_first: bool,
+    /// Alternates between a batch of `batch` and the rest of its window.
+    pub alternates: bool,
 }
 
 impl Habit {
     pub fn prompt(window: u32, service: u64) -> Self {
-        Self { window, service, batch: 1, stuck: false, settled: false, by_hand: false }
+        Self {
+            window,
+            service,
+            batch: 1,
+            stuck: false,
+            settled: false,
+            by_hand: false,
+            credit_first: false,
+            alternates: false,
+        }
     }
 }
 
@@ -347,13 +360,20 @@ impl Sim {
                 if self.consumers[consumer].left {
                     return;
                 }
+                let credit_first = self.consumers[consumer].habit.credit_first;
+                if credit_first {
+                    self.flow_arrived(consumer, limit, false);
+                    self.turn();
+                }
                 for _ in 0..count {
                     if let Some(delivery) = self.consumers[consumer].unsettled.pop_front() {
                         self.finish(consumer, delivery);
                         self.balanced.local_settled(self.consumers[consumer].local);
                     }
                 }
-                self.flow_arrived(consumer, limit, false);
+                if !credit_first {
+                    self.flow_arrived(consumer, limit, false);
+                }
             }
             Event::Flow { consumer, limit, drain } => self.flow_arrived(consumer, limit, drain),
             Event::Tick => {
@@ -458,6 +478,9 @@ impl Sim {
         }
         let count = if one.habit.settled { 0 } else { settle };
         let limit = one.limit_told;
+        if one.habit.alternates {
+            one.habit.batch = one.habit.window - one.habit.batch;
+        }
         self.after(delay, Event::Settled { consumer, count, limit });
     }
 

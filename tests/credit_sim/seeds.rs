@@ -7,10 +7,10 @@ use crate::model::{Habit, Sim, Work, MILLISECOND};
 use ringway::routing::credit::CreditSettings;
 use ringway::routing::FlowControl;
 
-struct Random(u64);
+pub struct Random(pub u64);
 
 impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
+    pub fn below(&mut self, bound: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
@@ -30,6 +30,8 @@ fn habit(random: &mut Random) -> Habit {
         stuck: random.below(5) == 0,
         settled: random.below(4) == 0,
         by_hand: random.below(4) == 0,
+        credit_first: random.below(2) == 0,
+        alternates: false,
     }
 }
 

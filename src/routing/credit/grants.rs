@@ -1,6 +1,6 @@
 //! Decides which sender gets credit next, and how much.
 
-use super::senders::{ask, need, Target};
+use super::senders::{ask, need, Sender, Target};
 use super::{AddressCredit, Grant, SenderSlot, DRAINING};
 use crate::sabotage::Sabotage;
 
@@ -55,34 +55,42 @@ impl AddressCredit {
 
     fn next_by_share(&mut self, budget: u32, capacity: u64) -> Option<(u32, u32)> {
         let (budget, room) = if self.is_held_back { (0, 0) } else { (budget, self.uncongested_room()) };
-        // A quiet sender keeps its share even if others have borrowed it.
         if let Some(slot) = self.senders.needs.first(need::STARVED) {
-            let sender = self.senders.get(slot)?;
-            let part = budget / self.senders.needs.length(need::STARVED);
-            let available = if sender.is_quiet() { part.max(room) } else { part };
-            return Some((slot, sender.shortfall(self.share).min(available).max(1)));
+            let (_, add) = self.offer(self.senders.get(slot)?, budget, room, capacity);
+            return Some((slot, add.max(1)));
         }
-        let mut tries = if budget > 0 || room > 0 { TRIES } else { 0 };
-        while tries > 0 {
-            let queue = if self.senders.needs.length(need::BELOW) == 0 { need::BORROW } else { need::BELOW };
-            let slot = self.senders.needs.first(queue)?;
-            let (sender, queued) = (self.senders.get(slot)?, self.senders.needs.length(queue));
-            let part = budget.div_ceil(queued);
-            let (wanted, available) = match queue {
-                need::BORROW => (sender.borrowable(capacity, self.senders.usage), part),
-                _ if sender.is_quiet() => (sender.shortfall(self.share), part.max(room.saturating_sub(sender.held()))),
-                _ => (sender.shortfall(self.share), part),
-            };
-            if sender.is_worth_a_flow(wanted.min(available)) {
-                return Some((slot, wanted.min(available)));
-            } else if sender.is_worth_a_flow(wanted) {
-                self.senders.needs.push(queue, slot);
-                tries = tries.min(queued) - 1;
-            } else {
-                self.senders.requeue(slot);
+        for queue in [need::QUIET, need::BUSY] {
+            let mut tries = if budget > 0 || room > 0 { TRIES } else { 0 };
+            while let Some(slot) = self.senders.needs.first(queue).filter(|_| tries > 0) {
+                let sender = self.senders.get(slot)?;
+                let (wanted, add) = self.offer(sender, budget, room, capacity);
+                if sender.is_worth_a_flow(add) {
+                    return Some((slot, add));
+                } else if sender.is_worth_a_flow(wanted) {
+                    self.senders.needs.push(queue, slot);
+                    tries = tries.min(self.senders.needs.length(queue)) - 1;
+                } else {
+                    self.senders.requeue(slot);
+                }
             }
         }
         None
+    }
+
+    /// Returns the credit that a queued sender wants, and how much of that it can have now.
+    ///
+    /// It can have an equal part of the budget, or more if it has fallen behind the other senders. Equal parts alone
+    /// would favor whichever sender is first in line when a consumer returns a batch of credit.
+    #[inline]
+    fn offer(&self, sender: &Sender, budget: u32, room: u32, capacity: u64) -> (u32, u32) {
+        let shortfall = sender.shortfall(self.share);
+        let wanted = shortfall.max(sender.borrowable(capacity, &self.senders));
+        let part = (budget / self.senders.queued()).max(sender.deficit(self.senders.lead)).max(1);
+        let other_starved = self.senders.needs.length(need::STARVED).saturating_sub(1);
+        let from_budget = wanted.min(part).min(budget.saturating_sub(other_starved));
+        // A quiet sender keeps its share even if others have borrowed it.
+        let kept = if sender.is_quiet() { shortfall.min(room.saturating_sub(sender.held())) } else { 0 };
+        (wanted, from_budget.max(kept))
     }
 
     fn next_by_capacity(&mut self) -> Option<(u32, u32)> {
@@ -92,7 +100,7 @@ impl AddressCredit {
             if self.is_held_back {
                 return Some((empty?, 1));
             }
-            let slot = empty.or(needs.first(need::BELOW))?;
+            let slot = empty.or(needs.first(need::BUSY))?;
             match self.senders.target.shortfall(self.senders.get(slot)?) {
                 0 => self.senders.needs.remove(slot),
                 add => return Some((slot, add)),

@@ -344,7 +344,7 @@ impl AddressCredit {
         self.update_consumer(consumer, |one| one.flow(room));
         self.opens_at = None;
         if room > 0 && std::mem::take(&mut self.was_drained) {
-            self.senders.refresh_recent();
+            self.senders.repeat_flows();
         }
     }
 

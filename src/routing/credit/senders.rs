@@ -15,10 +15,10 @@ const QUIET_USAGE: u32 = 64;
 pub(super) mod need {
     /// Has no credit and no waiting delivery.
     pub const STARVED: usize = 0;
-    /// Holds less than its share.
-    pub const BELOW: usize = 1;
-    /// Holds its share and could use more.
-    pub const BORROW: usize = 2;
+    /// Is quiet, has spare credit and holds less than its share.
+    pub const QUIET: usize = 1;
+    /// Any other sender that holds less than its share, or could borrow.
+    pub const BUSY: usize = 2;
 }
 
 /// The lists that track flows without new credit. A sender is in at most one.
@@ -44,8 +44,10 @@ pub(super) struct Sender {
     low: u32,
     /// Credit that the sender has shown it does not need now. Others may borrow as much.
     pub spare: u32,
-    /// Recent deliveries: halved at each review.
+    /// Recent deliveries: halved at each review, unless it waits for credit.
     usage: u32,
+    /// Its running total of granted credit, on the scale of [`Senders::lead`].
+    granted: u64,
     sent_since_review: bool,
     /// Sent, or had deliveries waiting, in this review period or the previous one.
     active: bool,
@@ -85,10 +87,19 @@ impl Sender {
     }
 
     /// Returns the credit it may borrow: up to twice its part of the capacity, by its part of the recent traffic.
+    /// An equal part is always within reach, so that a sender that was crowded out can catch up.
     #[inline]
-    pub fn borrowable(&self, capacity: u64, total_usage: u64) -> u32 {
-        let part = u64::from(self.usage).saturating_mul(capacity.min(total_usage)) / total_usage.max(1);
-        ((2 * part).min(self.capacity.into()) as u32).saturating_sub(self.held())
+    pub fn borrowable(&self, capacity: u64, all: &Senders) -> u32 {
+        let usage = u64::from(self.usage);
+        let part = usage.saturating_mul(capacity.min(all.usage)) / all.usage.max(1);
+        let equal_part = (2 * usage).min(capacity / u64::from(all.active.max(1)));
+        ((2 * part).max(equal_part).min(self.capacity.into()) as u32).saturating_sub(self.held())
+    }
+
+    /// Returns how much less credit it was granted than the sender that is at `lead`, up to its link's capacity.
+    #[inline]
+    pub fn deficit(&self, lead: u64) -> u32 {
+        (lead - self.granted).min(self.capacity.into()) as u32
     }
 
     /// Removes unused credit. Returns how much of it was not spare.
@@ -120,6 +131,13 @@ impl Target {
             Target::LinkCapacity { counts_unsettled: false } => u32::MAX,
         })
     }
+
+    /// Whether a review leaves a sender's usage as it is. One that waits for credit cannot show its demand, and would
+    /// lose its loans to the senders that already have them.
+    fn keeps_usage(self, sender: &Sender) -> bool {
+        let Target::Share { capacity, .. } = self else { return false };
+        sender.unused == 0 && sender.waiting > 0 && u64::from(sender.usage) <= capacity.min(sender.capacity.into())
+    }
 }
 
 pub(super) struct Senders {
@@ -132,7 +150,9 @@ pub(super) struct Senders {
     /// Σ (unused − spare).
     pub reserved: u64,
     pub waiting: u64,
-    pub usage: u64,
+    usage: u64,
+    /// The highest running total of credit granted to one sender.
+    pub lead: u64,
     pub attached: u32,
     pub active: u32,
 }
@@ -141,14 +161,25 @@ impl Senders {
     /// Slot 0 stands for all anonymous senders.
     pub fn new(target: Target) -> Self {
         let (senders, needs, asks, reviews) = (Slab::new(), Lists::new(), Lists::new(), Lists::new());
-        let mut all =
-            Self { senders, target, needs, asks, reviews, reserved: 0, waiting: 0, usage: 0, attached: 0, active: 0 };
+        let mut all = Self {
+            senders,
+            target,
+            needs,
+            asks,
+            reviews,
+            reserved: 0,
+            waiting: 0,
+            usage: 0,
+            lead: 0,
+            attached: 0,
+            active: 0,
+        };
         all.insert(0);
         all
     }
 
     fn insert(&mut self, capacity: u32) -> u32 {
-        let slot = self.senders.insert(Sender { capacity, ..Sender::default() }) as u32;
+        let slot = self.senders.insert(Sender { capacity, granted: self.lead, ..Sender::default() }) as u32;
         self.needs.reserve(slot);
         self.asks.reserve(slot);
         self.reviews.reserve(slot);
@@ -221,15 +252,16 @@ impl Senders {
             _ if is_empty => Some(need::STARVED),
             Target::Share { capacity, .. } if !sender.is_worth_a_flow(shortfall) => {
                 let may_borrow = sender.is_worth_a_flow(sender.shortfall(u32::MAX))
-                    && sender.is_worth_a_flow(sender.borrowable(capacity, self.usage));
-                may_borrow.then_some(need::BORROW)
+                    && sender.is_worth_a_flow(sender.borrowable(capacity, self));
+                may_borrow.then_some(need::BUSY)
             }
-            _ => Some(need::BELOW),
+            Target::Share { .. } if sender.is_quiet() && sender.spare > 0 => Some(need::QUIET),
+            _ => Some(need::BUSY),
         };
         self.needs.place(queue, slot);
     }
 
-    /// Whether [`Self::requeue_all`] is cheap enough to call for every flow.
+    /// Whether it is cheap enough to visit all senders for every flow.
     pub fn are_few(&self) -> bool {
         self.senders.capacity() <= 8
     }
@@ -275,7 +307,7 @@ impl Senders {
         self.waiting = self.waiting.wrapping_add_signed(waiting.into());
         sender.waiting = sender.waiting.wrapping_add_signed(waiting);
         sender.unsettled = sender.unsettled.wrapping_add_signed(unsettled);
-        if sender.held() == 0 || waiting > 0 || self.needs.list_of(slot) != Some(need::BELOW) {
+        if sender.held() == 0 || waiting > 0 || self.needs.list_of(slot) != Some(need::BUSY) {
             self.requeue(slot);
         }
     }
@@ -296,6 +328,8 @@ impl Senders {
         let Some(sender) = self.senders.get_mut(slot as usize) else { return };
         sender.unused += add;
         sender.drained = false;
+        sender.granted = self.lead - u64::from(sender.deficit(self.lead)) + u64::from(add);
+        self.lead = self.lead.max(sender.granted);
         if is_spare {
             sender.spare += add;
         } else {
@@ -306,11 +340,16 @@ impl Senders {
         self.schedule_review(slot, now);
     }
 
+    /// Returns the number of senders that want credit.
+    #[inline]
+    pub fn queued(&self) -> u32 {
+        (need::STARVED..need::BUSY + 1).map(|queue| self.needs.length(queue)).sum()
+    }
+
     /// Whether no sender is owed a flow.
     #[inline]
     pub fn is_content(&self) -> bool {
-        let needy = (need::STARVED..need::BORROW + 1).map(|queue| self.needs.length(queue)).sum::<u32>();
-        needy + self.asks.length(ask::PENDING) + self.asks.length(ask::REFRESH) == 0
+        self.queued() + self.asks.length(ask::PENDING) + self.asks.length(ask::REFRESH) == 0
     }
 
     #[inline]
@@ -332,9 +371,11 @@ impl Senders {
             let sender = &mut self.senders[slot as usize];
             let spare = sender.spare.max(sender.low);
             self.reserved -= u64::from(spare - std::mem::replace(&mut sender.spare, spare));
-            self.usage -= u64::from(sender.usage - sender.usage / 2);
-            sender.usage /= 2;
             let has_sent = std::mem::take(&mut sender.sent_since_review);
+            if !self.target.keeps_usage(sender) {
+                self.usage -= u64::from(sender.usage - sender.usage / 2);
+                sender.usage /= 2;
+            }
             if sender.active && !has_sent && sender.waiting == 0 {
                 sender.active = false;
                 self.active -= 1;
@@ -352,7 +393,7 @@ impl Senders {
     }
 
     fn refresh(&mut self, slot: u32) {
-        if self.senders[slot as usize].unused > 0 && self.asks.list_of(slot).is_none() {
+        if self.get(slot).is_some_and(|sender| sender.unused > 0) && self.asks.list_of(slot).is_none() {
             self.asks.push(ask::REFRESH, slot);
         }
     }
@@ -365,9 +406,14 @@ impl Senders {
         }
     }
 
-    /// Repeats the flow of the senders that were active lately. Some clients send only in response to a flow.
-    pub fn refresh_recent(&mut self) {
-        self.for_each_recent(Self::refresh);
+    /// Repeats the senders' flows; among many senders, only of those that were active lately. Some clients send only
+    /// in response to a flow.
+    pub fn repeat_flows(&mut self) {
+        if self.are_few() {
+            (0..self.senders.capacity() as u32).for_each(|slot| self.refresh(slot));
+        } else {
+            self.for_each_recent(Self::refresh);
+        }
     }
 
     /// Asks the senders that may have something to send to drain. One with spare credit would have sent it already.

@@ -420,3 +420,16 @@ fn a_drain_that_is_repeated_asks_nobody_again() {
     assert_eq!(credit.poll_drained(), Some(consumer));
     assert_eq!(credit.poll_drained(), None);
 }
+
+#[test]
+fn new_credit_long_after_a_drain_repeats_the_senders_flow() {
+    let mut credit = credit(100);
+    let (sender, consumer) = (credit.sender_joined(250), credit.consumer_joined(250));
+    credit.consumer_flow(consumer, 10, at(0));
+    assert_eq!(grants(&mut credit), [(sender.0, 20)]);
+    credit.tick(at(1000));
+    credit.consumer_drain(consumer, 10, at(1000));
+    assert_eq!((grants(&mut credit), credit.poll_drained()), (vec![], Some(consumer)));
+    credit.consumer_flow(consumer, 10, at(5000));
+    assert_eq!(grants(&mut credit), [(sender.0, 0)]);
+}
