@@ -80,6 +80,22 @@ fn an_open_loop_keeps_its_rate_and_counts_behind_the_warm_up() {
 }
 
 #[test]
+fn an_open_loop_that_is_suspended_until_after_its_end_sends_what_was_due() {
+    let router = Router::start(PLAIN);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringway"));
+    command.args(["load", "--quiet", "--json", "--bus", &router.address()]);
+    command.args(["--rate", "20", "--duration", "2", "--warm-up", "0"]);
+    let child = command.stdout(std::process::Stdio::piped()).spawn().expect("the program starts");
+    for (seconds, signal) in [(1, libc::SIGSTOP), (2, libc::SIGCONT)] {
+        std::thread::sleep(Duration::from_secs(seconds));
+        // SAFETY: the child is ours and has not been waited for.
+        unsafe { libc::kill(child.id() as i32, signal) };
+    }
+    let figures: Value = serde_json::from_slice(&child.wait_with_output().unwrap().stdout).expect("one JSON object");
+    assert_eq!((number(&figures, "sent"), number(&figures, "received")), (40, 40), "{figures}");
+}
+
+#[test]
 fn who_cannot_connect_or_attach_hears_why() {
     let router = Router::start(DISTRIBUTIONS);
     let begin = Instant::now();

@@ -99,11 +99,11 @@ impl Worker {
         (load(&self.shared.measure), load(&self.shared.stop))
     }
 
-    /// When the message that is next in this thread's schedule is due.
+    /// When the message that is next in this thread's schedule is due, if that is before the stop.
     fn next_due(&self) -> Option<Time> {
         let id = *self.senders.get(self.next.1)?;
         let peer = self.peers.get(id.index as usize)?.as_ref()?;
-        Some(due(&self.plan, self.start(), peer.index, self.next.0))
+        Some(due(&self.plan, self.start(), peer.index, self.next.0)).filter(|due| *due < self.window().1)
     }
 
     /// Makes due whatever the schedule says.
@@ -160,7 +160,8 @@ impl Worker {
             End::After(_) => (now >= window.1, u64::MAX),
             End::Count(count) => (false, share(count, plan.senders, index)),
         };
-        if !over {
+        // A thread that wakes after the stop still sends what was due before it, so that the delay is measured.
+        if !over || (plan.rate.is_some() && !peer.is_done) {
             self.sent += peer.send_due(&mut context, &mut self.maker, quota, |number| match plan.rate {
                 Some(_) => due(&plan, start, index, number),
                 None => now,
