@@ -9,9 +9,8 @@ use support::amqp::*;
 use support::raw::{Raw, Read1, AMQP_HEADER, SASL_HEADER};
 use support::router::{Router, PLAIN};
 
-/// How long until the router closes; the time counts from now.
-fn time_until_close(raw: &mut Raw, patience: Duration) -> (Duration, Frame) {
-    let began = Instant::now();
+/// How long until the router closes; the time counts from `began`.
+fn time_until_close(raw: &mut Raw, began: Instant, patience: Duration) -> (Duration, Frame) {
     match raw.read(patience) {
         Read1::Frame(frame) if frame.code == CLOSE => (began.elapsed(), frame),
         Read1::Frame(frame) => panic!("a close was expected, got {frame}"),
@@ -25,6 +24,7 @@ fn time_until_close(raw: &mut Raw, patience: Duration) -> (Duration, Frame) {
 #[test]
 fn case_01_idle_time_out_of_16_seconds() {
     let router = Router::start_with("    idleTimeoutSeconds: 16\n", PLAIN);
+    let began = Instant::now();
     let (mut silent, open) = Raw::open_with(&router, open_frame("silent"));
     assert_eq!(open.number(open::IDLE_TIME_OUT), 8000);
     let beating = {
@@ -38,7 +38,7 @@ fn case_01_idle_time_out_of_16_seconds() {
             beating.close();
         })
     };
-    let (time, close) = time_until_close(&mut silent, Duration::from_secs(20));
+    let (time, close) = time_until_close(&mut silent, began, Duration::from_secs(20));
     assert!((15_000..18_000).contains(&time.as_millis()), "closed after {time:?}");
     assert!(close.condition(CLOSE_ERROR).is_some(), "closed without an error");
     beating.join().expect("the beating client lives");
@@ -64,9 +64,10 @@ fn case_02_heartbeats_follow_the_peers_time_out() {
 #[test]
 fn case_02_heartbeats_reversed() {
     let router = Router::start_with("    idleTimeoutSeconds: 2\n", PLAIN);
+    let began = Instant::now();
     let (mut raw, open) = Raw::open_with(&router, open_frame("calm").with(open::IDLE_TIME_OUT, 60_000u32));
     assert_eq!(open.number(open::IDLE_TIME_OUT), 1000);
-    let (time, close) = time_until_close(&mut raw, Duration::from_secs(5));
+    let (time, close) = time_until_close(&mut raw, began, Duration::from_secs(5));
     assert!((1_500..3_500).contains(&time.as_millis()), "closed after {time:?}");
     assert!(close.condition(CLOSE_ERROR).is_some(), "closed without an error");
     assert!(raw.heartbeats.is_empty(), "a peer with a minute's patience needs no heartbeat in two seconds");

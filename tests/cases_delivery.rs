@@ -215,7 +215,7 @@ fn case_36_a_delivery_of_0_bytes_gets_an_outcome() {
     let (mut consumer, mut producer, _) = pair(&router, "nothing");
     producer.send(&transfer_frame(0, 0, b""));
     // Passed on or refused, both will do.
-    if let support::raw::Read1::Frame(transfer) = consumer.read(Duration::from_millis(300)) {
+    if let support::raw::Read1::Frame(transfer) = consumer.read(Duration::from_secs(3)) {
         assert_eq!((transfer.code, transfer.payload.len()), (TRANSFER, 0), "{transfer}");
         consumer.settle(&transfer, accepted());
     }

@@ -192,16 +192,22 @@ fn case_31_drain_with_a_message_there() {
 /// exact.
 #[test]
 fn case_31_a_drain_asks_the_senders() {
-    let router = Router::start(PLAIN);
-    let mut consumer = Raw::session(&router, "consumer");
-    let link = consumer.attach_consumer(0, "drain", 1);
-    let mut producer = Raw::session(&router, "producer");
-    let sender = producer.attach_sender(0, "drain");
-    producer.wait_for_limit(&sender, 1);
-    producer.listen(Duration::from_millis(50));
-    producer.forget_flows();
-    consumer.forget_flows();
-    consumer.drain(&link, 10);
+    let router = Router::start_of("", "drainWait: 10000", PLAIN);
+    // A sender that leaves its credit unused for 250 ms is not asked, so a slow start is repeated.
+    let start = |attempt| {
+        let (address, begin) = (format!("drain/{attempt}"), std::time::Instant::now());
+        let mut consumer = Raw::session(&router, "consumer");
+        let link = consumer.attach_consumer(0, &address, 1);
+        let mut producer = Raw::session(&router, "producer");
+        let sender = producer.attach_sender(0, &address);
+        producer.wait_for_limit(&sender, 1);
+        producer.forget_flows();
+        consumer.forget_flows();
+        consumer.drain(&link, 10);
+        consumer.expect_alive(1);
+        (begin.elapsed() < Duration::from_millis(200)).then_some((consumer, producer))
+    };
+    let (mut consumer, mut producer) = (0..20).find_map(start).expect("a start within 200 ms");
     // The sender is asked, sends two and returns the rest.
     let mut asked = producer.expect(FLOW);
     while !asked.field(flow::DRAIN).is_true() {

@@ -181,7 +181,7 @@ fn case_24_ten_thousand_attaches_without_reading_and_sockets_killed() {
             random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
             churn(&router, 1 + random % 1_000, random);
         }
-        wait_until_descriptors_are(&router, descriptors);
+        router.wait_for_descriptors(descriptors);
         router.memory_kib("VmRSS")
     };
     // The first rounds fill pools and tables; 120 000 pairs later there is no more than an allocator's whim.
@@ -193,14 +193,6 @@ fn case_24_ten_thousand_attaches_without_reading_and_sockets_killed() {
     let after = round(13);
     assert!(after < before + 8 * 1024, "resident memory went from {before} to {after} KiB");
     expect_works(&router, sender_attach("out", 0, "churn.1"), receiver_attach("in", 1, "churn.1"));
-}
-
-fn wait_until_descriptors_are(router: &Router, count: usize) {
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while router.descriptors() > count {
-        assert!(Instant::now() < deadline, "{} descriptors are open, {count} were", router.descriptors());
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }
 
 /// Rabbitmq-server 13231.

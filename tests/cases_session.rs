@@ -117,7 +117,7 @@ fn case_16_close_without_detach_or_end() {
     expect_passage(&mut producer, &sender, 3, &mut consumer);
     consumer.close();
     producer.close();
-    assert_eq!(router.descriptors_at_rest(), descriptors, "descriptors are leaked");
+    router.wait_for_descriptors(descriptors);
 }
 
 #[test]

@@ -67,7 +67,7 @@ fn clients_killed_in_mid_transfer_lose_nothing_that_was_accepted() {
     for n in 0..ADDRESSES {
         crowd.add(Role::Receiver { address: format!("churn/{n}"), credit: 50 });
     }
-    crowd.pump(Duration::ZERO);
+    assert!(crowd.run_until(Duration::from_secs(20), Crowd::all_attached));
     let descriptors = router.descriptors_at_rest();
     let begun = Instant::now();
     for n in 0..20 {

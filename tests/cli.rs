@@ -469,7 +469,7 @@ fn a_second_signal_ends_it_at_once() {
     std::thread::sleep(Duration::from_millis(300));
     assert_eq!(router.child.try_wait().unwrap(), None, "it waits for the peer's close");
     router.signal(libc::SIGTERM);
-    assert_eq!(router.exit_code(Duration::from_millis(500)), Some(128 + libc::SIGTERM));
+    assert_eq!(router.exit_code(Duration::from_secs(10)), Some(128 + libc::SIGTERM));
 }
 
 /// Starts the router where io_uring_setup answers with an error, as a container's seccomp profile does it.

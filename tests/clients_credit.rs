@@ -36,17 +36,16 @@ fn number(result: &Value, name: &str) -> f64 {
     result[name].as_f64().unwrap_or_else(|| panic!("{name} in {result}"))
 }
 
-/// 1 000 messages a second are taken; each of three senders would send many times that.
+/// 1 000 messages a second are taken; each of three senders would send many times that for a minute.
 #[test]
 fn a_slow_consumer_sets_its_senders_pace_and_memory_stays() {
     let _turn = turn();
     let router = Router::start(PLAIN);
     let consumer = python("paced.py", &router, "slow", &["1000", "100", "100", "3"]);
-    let seconds: u64 = std::env::var("RINGWAY_PACE_SECONDS").map_or(15, |text| text.parse().expect("seconds"));
-    let senders = [(); 3].map(|()| python("eager.py", &router, "slow", &[&seconds.to_string()]));
-    std::thread::sleep(Duration::from_secs(5));
+    let senders = [(); 3].map(|()| python("eager.py", &router, "slow", &["60"]));
+    std::thread::sleep(Duration::from_secs(10));
     let early = router.memory_kib("VmRSS");
-    std::thread::sleep(Duration::from_secs(seconds - 6));
+    std::thread::sleep(Duration::from_secs(49));
     let late = router.memory_kib("VmRSS");
     let (sent, taken) = (senders.map(result), result(consumer));
     assert!(sent.iter().all(|sent| sent["sent"] == sent["accepted"]), "nothing is lost");
@@ -57,7 +56,7 @@ fn a_slow_consumer_sets_its_senders_pace_and_memory_stays() {
     assert!(each.iter().all(|count| (count / each[0] - 1.0).abs() < 0.1), "{each:?} are alike");
     let rate = number(&taken, "taken") / number(&taken, "seconds");
     assert!((900.0..=1010.0).contains(&rate), "{rate} a second");
-    assert!(late.abs_diff(early) <= 1024, "{early} KiB after 5 s, {late} KiB after {seconds} s");
+    assert!(late.abs_diff(early) <= 1024, "{early} KiB after 10 s, {late} KiB after 60 s");
 }
 
 /// Three consumers that take 2, 4 and 8 ms, which they keep to on a busy machine as well, and a sender that always has more.

@@ -2,7 +2,7 @@
 
 use crate::support;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use support::amqp::*;
 use support::raw::{Link, Raw, Read1};
 use support::router::{Router, DISTRIBUTIONS};
@@ -38,6 +38,21 @@ fn arrived(raw: &mut Raw) -> Vec<(Frame, u32)> {
         deliveries.push((frame, number));
     }
     deliveries
+}
+
+/// Waits until the receivers have `total` deliveries between them. Returns those of each, with any surplus.
+fn wait_for_deliveries(receivers: &mut [(Raw, Link)], total: usize) -> Vec<Vec<(Frame, u32)>> {
+    let deadline = Instant::now() + Duration::from_secs(10);
+    let mut each = vec![Vec::new(); receivers.len()];
+    loop {
+        let is_last_pass = each.iter().map(Vec::len).sum::<usize>() >= total || Instant::now() > deadline;
+        for (deliveries, (consumer, _)) in each.iter_mut().zip(&mut *receivers) {
+            deliveries.extend(arrived(consumer));
+        }
+        if is_last_pass {
+            return each;
+        }
+    }
 }
 
 #[test]
@@ -115,14 +130,15 @@ fn closest_goes_in_turn_to_receivers_with_credit() {
     for id in 0..10 {
         send(&mut raw, &link, id);
     }
-    let counts: Vec<usize> = receivers.iter_mut().map(|(consumer, _)| arrived(consumer).len()).collect();
+    let counts: Vec<usize> = wait_for_deliveries(&mut receivers, 10).iter().map(Vec::len).collect();
     assert_eq!(counts, [5, 0, 5]);
     let (late, late_link) = &mut receivers[1];
     late.credit(late_link, 100);
+    late.expect_alive(1);
     for id in 10..40 {
         send(&mut raw, &link, id);
     }
-    let counts: Vec<usize> = receivers.iter_mut().map(|(consumer, _)| arrived(consumer).len()).collect();
+    let counts: Vec<usize> = wait_for_deliveries(&mut receivers, 30).iter().map(Vec::len).collect();
     assert_eq!(counts, [10, 10, 10]);
 }
 
@@ -160,7 +176,7 @@ fn balanced_prefers_the_least_loaded() {
     for id in 0..30 {
         send(&mut raw, &link, id);
     }
-    let first_round: Vec<Vec<(Frame, u32)>> = receivers.iter_mut().map(|(consumer, _)| arrived(consumer)).collect();
+    let first_round = wait_for_deliveries(&mut receivers, 30);
     assert!(first_round.iter().all(|deliveries| deliveries.len() == 10), "nobody settles, so all get as many");
     // The second settles all that it has; it must get the next ten, before the others get another.
     for (frame, _) in &first_round[1] {
@@ -177,7 +193,7 @@ fn balanced_prefers_the_least_loaded() {
     for id in 30..40 {
         send(&mut raw, &link, id);
     }
-    let counts: Vec<usize> = receivers.iter_mut().map(|(consumer, _)| arrived(consumer).len()).collect();
+    let counts: Vec<usize> = wait_for_deliveries(&mut receivers, 10).iter().map(Vec::len).collect();
     assert_eq!(counts, [0, 10, 0]);
 }
 
@@ -211,11 +227,12 @@ fn order_is_kept_at_each_receiver() {
             raw.send(&transfer_frame(0, id, &data_message(&id.to_be_bytes())).with(transfer::SETTLED, true));
         }
         let mut total = 0;
-        for (consumer, _) in &mut receivers {
-            let numbers: Vec<u32> = arrived(consumer).into_iter().map(|(_, number)| number).collect();
+        let expected = if address.starts_with("multicast") { 600 } else { 200 };
+        for deliveries in wait_for_deliveries(&mut receivers, expected) {
+            let numbers: Vec<u32> = deliveries.into_iter().map(|(_, number)| number).collect();
             assert!(numbers.windows(2).all(|pair| pair[0] < pair[1]), "{address}: {numbers:?}");
             total += numbers.len();
         }
-        assert_eq!(total, if address.starts_with("multicast") { 600 } else { 200 }, "{address}");
+        assert_eq!(total, expected, "{address}");
     }
 }

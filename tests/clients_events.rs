@@ -31,7 +31,7 @@ fn heard(output: &str) -> Vec<(String, bool, bool)> {
 
 #[test]
 fn a_backlog_is_heard_when_it_comes_and_when_it_goes() {
-    let router = Router::start(ALERTS);
+    let mut router = Router::start(ALERTS);
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients/proton-python/events.py");
     let mut command = Command::new("/usr/bin/python3");
     command.arg(program).args([&format!("amqp://{}", router.address()), "orders/x", "10"]);
@@ -41,6 +41,8 @@ fn a_backlog_is_heard_when_it_comes_and_when_it_goes() {
     let by = |late| all.iter().filter(|event| event.1 == late).map(|event| (&*event.0, event.2)).collect::<Vec<_>>();
     assert_eq!(by(false), [(increasing, false), (decreasing, false)]);
     assert_eq!(by(true), [(increasing, true), (decreasing, false)]);
+    // Stopping flushes the log.
+    router.stop();
     let log = router.log();
     assert_eq!((log.matches(increasing).count(), log.matches(decreasing).count()), (1, 1));
 }

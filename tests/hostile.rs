@@ -279,7 +279,7 @@ fn an_honest_pair_beside_hostile_clients() {
     println!("CPU time of the router beside them: {busy:?}");
     println!("KiB resident: before {memory}, beside {peak}, afterwards {settled}");
     assert_eq!(crowd.ends(), [] as [String; 0], "the honest pair stays connected");
-    assert_eq!(router.descriptors(), descriptors, "descriptors are left");
+    router.wait_for_descriptors(descriptors);
     // What was sent arrives: the sender ends, all is accepted.
     crowd.peers[sender].finish();
     assert!(crowd.run_until(Duration::from_secs(20), |crowd| crowd.peers[sender].is_done()), "all has an outcome");

@@ -68,6 +68,8 @@ fn pair(router: &Router, place: &str) -> (Client, Client) {
     receiver.attach(Role::Receiver, place);
     let mut sender = Client::connect(address, "sender");
     sender.attach(Role::Sender, place);
+    receiver.wait_for_attach();
+    sender.wait_for_attach();
     (receiver, sender)
 }
 

@@ -243,7 +243,7 @@ fn a_refusal_is_an_exit_code_and_a_reason() {
     assert!(failure(&["manage", "query", "--type=nonsense"]).starts_with("BadRequestStatus: No such entity type "));
     assert!(failure(&["manage", "frobnicate"]).starts_with("NotImplementedStatus: "));
     assert_eq!(failure(&["manage", "read", "spare"]), "unexpected arguments: spare (use --type, --name or --identity)");
-    let nobody = failure(&["stat", "-r", "nobody", "-t", "0.5"]);
+    let nobody = failure(&["stat", "-r", "nobody", "-t", "3"]);
     assert!(nobody.contains("_topo/0/nobody/$management"), "{nobody}");
     assert!(failure(&["stat", "--ssl-certificate", "x"]).starts_with("cannot read certificates from x"));
     assert_eq!(

@@ -187,11 +187,12 @@ fn ten_thousand_autolinks_come_and_go_without_a_leak() {
             });
             assert_eq!(figure(&router, "autoLinkCount"), attached);
             if attached > 0 {
-                memory.push(figure(&router, "memoryUsage"));
+                memory.push(router.resident_kib());
             }
         }
         eventually("the addresses are gone", || figure(&router, "addrCount") == addresses);
     }
+    println!("resident KiB: {memory:?}");
     assert!(memory[2] < memory[1] + memory[1] / 4, "{memory:?}");
 }
 

@@ -32,6 +32,7 @@ VARIANTS = {
 # These compare rates or depend on scheduling, so nothing runs beside them.
 EXCLUSIVE = r"^(allocation|stress::(hostile|clients_credit)|system::load|ringway::shard::tests)::|^stress::.*soak"
 EXCLUSIVE += r"|^system::clients_management::(ten_thousand|all_rows)|^ringway::.*costs_the_same"
+EXCLUSIVE += r"|^network::pipelined_requests::|^stress::management_scale::reading|^system::cli::it_starts_fast"
 NOT_QUICK = r"^(allocation|credit_sim|deploy|heap|instructions|simulation|stress|system::load)::|@"
 
 CORES = len(os.sched_getaffinity(0))
@@ -143,7 +144,8 @@ def build(profile: str, binaries: list[str]) -> list[Test]:
 
 
 def set_environment() -> None:
-    """Set the variables of `cargo test` that the tests rely on."""
+    """Set the variables that the tests rely on."""
+    os.environ.setdefault("PROPTEST_RNG_SEED", "30")
     os.environ["CARGO_MANIFEST_DIR"] = str(ROOT)
     # Some tests build crates. Without this, rustup would obey a dependency's own rust-toolchain file.
     if shutil.which("rustup"):

@@ -19,8 +19,7 @@ fn line() -> [Node; 3] {
 }
 
 fn never_settling(clients: &mut Clients, node: &Node, credit: u32) -> Link {
-    let link = clients.receiver(node.port, Some("work"), credit);
-    clients[link].is_stalled = true;
+    let link = clients.stalled_receiver(node.port, "work", credit);
     clients.pump();
     link
 }

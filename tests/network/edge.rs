@@ -123,8 +123,7 @@ fn credit_follows_a_consumer_on_another_edge() {
     let mut clients = Clients::default();
     let senders: Vec<Link> = (0..20).map(|at| clients.sender(edges[at % 2].port, Some("q"))).collect();
     senders.iter().for_each(|sender| clients.queue(*sender, None, 300));
-    let consumer = clients.receiver(edges[2].port, Some("q"), 10);
-    clients[consumer].is_stalled = true;
+    let consumer = clients.stalled_receiver(edges[2].port, "q", 10);
     clients.until("every sender has sent", |clients| senders.iter().all(|sender| clients[*sender].sent > 0));
     let started = Instant::now();
     clients.until("the consumer is full", |clients| {

@@ -44,6 +44,20 @@ impl Client {
         self.send(|out| attach.encode(out));
     }
 
+    /// Reads up to the router's attach, and leaves later frames in the socket.
+    pub fn wait_for_attach(&mut self) {
+        loop {
+            let mut bytes = [0; 8];
+            self.stream.read_exact(&mut bytes).unwrap();
+            let header = frame::parse_header(&bytes).unwrap();
+            let mut rest = vec![0; header.size as usize - 8];
+            self.stream.read_exact(&mut rest).unwrap();
+            if let Ok((Performative::Attach(_), _)) = Performative::decode(&rest[header.body_start() - 8..]) {
+                return;
+            }
+        }
+    }
+
     fn send(&mut self, body: impl FnOnce(&mut Vec<u8>)) {
         let mut out = Vec::new();
         frame_of(&mut out, body);

@@ -231,6 +231,8 @@ impl Router {
 
     /// Open file descriptors of a router at rest. (One that has just started still opens some.)
     pub fn descriptors_at_rest(&self) -> usize {
+        // The control thread has opened its descriptors once it answers.
+        assert!(!self.general_figures().is_empty());
         let mut counts = [0; 5];
         while counts.iter().any(|count| *count != counts[0] || *count == 0) {
             counts.rotate_left(1);
@@ -238,6 +240,15 @@ impl Router {
             std::thread::sleep(Duration::from_millis(50));
         }
         counts[0]
+    }
+
+    /// Waits until at most `count` file descriptors are open.
+    pub fn wait_for_descriptors(&self, count: usize) {
+        let deadline = Instant::now() + Duration::from_secs(10);
+        while self.descriptors() > count {
+            assert!(Instant::now() < deadline, "{} descriptors are open, {count} were", self.descriptors());
+            std::thread::sleep(Duration::from_millis(10));
+        }
     }
 
     /// Open file descriptors.

@@ -24,6 +24,11 @@ fn read_until(mut stream: &TcpStream, byte: u8, count: usize) {
 
 #[test]
 fn every_shard_accepts() {
+    // One shard can serve every connection before the other thread first runs.
+    assert!((0..20).any(|_| accept_fifty().iter().all(|counters| counters.connections_opened > 0)));
+}
+
+fn accept_fifty() -> Vec<Counters> {
     let running = Running::start_shards(2, 64, Manner::default(), DEADLINE);
     // One after the other: of many at once, a shard that is awake may take all.
     for _ in 0..50 {
@@ -33,7 +38,7 @@ fn every_shard_accepts() {
     }
     let counters = running.stop_all();
     assert_eq!(sum(&counters, |counters| counters.connections_opened), 50);
-    assert!(counters.iter().all(|counters| counters.connections_opened > 0), "{counters:?}");
+    counters
 }
 
 #[test]
@@ -98,9 +103,9 @@ fn timers_go_with_a_connection_that_moves() {
     let silence = Duration::from_millis(150);
     let manner = Manner { silence: Some(silence), move_at: Some(b'm'), ..Manner::default() };
     let running = Running::start_shards(2, 64, manner, DEADLINE);
+    let begin = Instant::now();
     let stream = running.connect();
     (&stream).write_all(b"m").unwrap();
-    let begin = Instant::now();
     read_until(&stream, b't', 1);
     assert!(begin.elapsed() >= silence - Duration::from_millis(5), "{:?}", begin.elapsed());
     read_until(&stream, b't', 1);

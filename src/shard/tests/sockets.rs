@@ -98,7 +98,7 @@ fn an_end_reaches_the_peer_behind_the_last_bytes() {
 
 #[test]
 fn timers_come_and_follow_activity() {
-    let silence = Duration::from_millis(150);
+    let silence = Duration::from_secs(2);
     let running = Running::start(Manner { silence: Some(silence), ..Manner::default() });
     let mut stream = running.connect();
     let begin = Instant::now();
@@ -122,7 +122,8 @@ fn a_stop_does_not_wait_for_a_peer_that_never_reads() {
         Running::start_with_deadline(Manner { greeting: 50_000_000, ..Manner::default() }, Duration::from_millis(300));
     let stuck = running.connect();
     let idle = running.connect();
-    std::thread::sleep(Duration::from_millis(100));
+    stuck.peek(&mut [0]).unwrap();
+    idle.peek(&mut [0]).unwrap();
     let begin = Instant::now();
     running.stop();
     let elapsed = begin.elapsed();

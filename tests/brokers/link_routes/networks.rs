@@ -119,6 +119,8 @@ fn an_edge_attaches_locally_when_its_interior_does_not_answer() {
     peer.header_and_open();
     std::io::Write::write_all(&mut uplink, &peer.take_output()).unwrap();
     edge.wait_for_log("to interior established");
+    // A query visits both shards, so both know of the uplink afterwards.
+    edge.query("router");
     let mut clients = Clients::default();
     let (receiver, sender) = (clients.receiver(edge.port, Some("local"), 1), clients.sender(edge.port, None));
     edge.wait_for_log("No answer to address lookups");

@@ -267,6 +267,15 @@ impl Clients {
         link
     }
 
+    /// Attaches a receiver that is stalled from its first message on.
+    pub fn stalled_receiver(&mut self, port: u16, address: &str, credit: u32) -> Link {
+        self.connect(port, "receiver");
+        let link = self.attach(Source { address: Some(address), ..Source::default() }, Target::default(), Some(credit));
+        self[link].is_stalled = true;
+        self.until("the receiver is attached", |clients| clients[link].is_attached);
+        link
+    }
+
     /// Queues `count` messages, numbered in the order of the link's messages.
     pub fn queue(&mut self, sender: Link, to: Option<&str>, count: u32) {
         let first = self[sender].sent + self[sender].queue.len() as u32;
