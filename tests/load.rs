@@ -7,10 +7,14 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 use support::router::{Router, DISTRIBUTIONS, PLAIN};
 
-fn load(router: &Router, arguments: &[&str]) -> Output {
+fn command(router: &Router, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringway"));
     command.args(["load", "--quiet", "--json", "--bus", &router.address()]).args(arguments);
-    command.output().expect("the program starts")
+    command
+}
+
+fn load(router: &Router, arguments: &[&str]) -> Output {
+    command(router, arguments).output().expect("the program starts")
 }
 
 fn figures(router: &Router, arguments: &[&str]) -> Value {
@@ -82,9 +86,7 @@ fn an_open_loop_keeps_its_rate_and_counts_behind_the_warm_up() {
 #[test]
 fn an_open_loop_that_is_suspended_until_after_its_end_sends_what_was_due() {
     let router = Router::start(PLAIN);
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringway"));
-    command.args(["load", "--quiet", "--json", "--bus", &router.address()]);
-    command.args(["--rate", "20", "--duration", "2", "--warm-up", "0"]);
+    let mut command = command(&router, &["--rate", "20", "--duration", "2", "--warm-up", "0"]);
     let child = command.stdout(std::process::Stdio::piped()).spawn().expect("the program starts");
     for (seconds, signal) in [(1, libc::SIGSTOP), (2, libc::SIGCONT)] {
         std::thread::sleep(Duration::from_secs(seconds));

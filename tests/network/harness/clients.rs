@@ -257,21 +257,22 @@ impl Clients {
 
     /// Attaches a receiver on a new connection. It is dynamic without an address.
     pub fn receiver(&mut self, port: u16, address: Option<&str>, credit: u32) -> Link {
+        self.connect_receiver(port, address, credit, false)
+    }
+
+    /// Attaches a receiver that is stalled from its first message on.
+    pub fn stalled_receiver(&mut self, port: u16, address: &str, credit: u32) -> Link {
+        self.connect_receiver(port, Some(address), credit, true)
+    }
+
+    fn connect_receiver(&mut self, port: u16, address: Option<&str>, credit: u32, is_stalled: bool) -> Link {
         self.connect(port, "receiver");
         let link = self.attach(
             Source { address, dynamic: address.is_none(), ..Source::default() },
             Target::default(),
             Some(credit),
         );
-        self.until("the receiver is attached", |clients| clients[link].is_attached);
-        link
-    }
-
-    /// Attaches a receiver that is stalled from its first message on.
-    pub fn stalled_receiver(&mut self, port: u16, address: &str, credit: u32) -> Link {
-        self.connect(port, "receiver");
-        let link = self.attach(Source { address: Some(address), ..Source::default() }, Target::default(), Some(credit));
-        self[link].is_stalled = true;
+        self[link].is_stalled = is_stalled;
         self.until("the receiver is attached", |clients| clients[link].is_attached);
         link
     }
