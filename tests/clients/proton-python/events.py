@@ -21,6 +21,7 @@ class Backlog(MessagingHandler):
         self.held = []
         self.sent = 0
         self.late = None
+        self.recovered = set()
         self.failed = None
 
     def on_start(self, event):
@@ -64,8 +65,11 @@ class Backlog(MessagingHandler):
                 delivery.update(Delivery.ACCEPTED)
                 delivery.settle()
             self.held = []
-        elif event.receiver == self.late:
-            self.end(None)
+        elif body['event'] == 'threshold-crossed-decreasing':
+            # The subscribers may be on different shards, so either can be first.
+            self.recovered.add(event.receiver.name)
+            if len(self.recovered) == 2:
+                self.end(None)
 
     def on_transport_error(self, event):
         self.end(str(event.transport.condition))
