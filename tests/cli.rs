@@ -399,16 +399,26 @@ impl Started {
     }
 }
 
+/// Returns once the router has acted on a stop signal. A second signal sent earlier could merge with the first.
+fn wait_for_forced_close(peer: &mut TcpStream) {
+    let mut received = Vec::new();
+    while !received.ends_with(b"amqp:connection:forced") {
+        let mut byte = [0];
+        peer.read_exact(&mut byte).expect("a close frame");
+        received.extend(byte);
+    }
+}
+
 #[test]
 fn a_log_that_nobody_reads_holds_nothing_up() {
     for code in [0, 128 + libc::SIGTERM] {
         let (mut router, mut pipe) = unread(&format!("unread-{code}"));
         assert!(router.health().starts_with("HTTP/1.1 200 "), "{}", router.health());
         // It doesn't close: the orderly end waits for it, for 2 s.
-        let _peer = router.opened("x");
+        let mut peer = router.opened("x");
         router.signal(libc::SIGTERM);
         if code != 0 {
-            std::thread::sleep(Duration::from_millis(300));
+            wait_for_forced_close(&mut peer);
             router.signal(libc::SIGTERM);
         }
         assert_eq!(router.exit_code(Duration::from_secs(8)), Some(code));
@@ -463,9 +473,10 @@ fn the_readmes_example_prints_what_the_readme_says() {
 #[test]
 fn a_second_signal_ends_it_at_once() {
     let mut router = Started::new("twice", "");
-    // It neither reads nor closes: the orderly end waits for it.
-    let _peer = router.opened("x");
+    // The peer does not close, so the orderly shutdown waits for it.
+    let mut peer = router.opened("x");
     router.signal(libc::SIGTERM);
+    wait_for_forced_close(&mut peer);
     std::thread::sleep(Duration::from_millis(300));
     assert_eq!(router.child.try_wait().unwrap(), None, "it waits for the peer's close");
     router.signal(libc::SIGTERM);

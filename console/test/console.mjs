@@ -163,7 +163,7 @@ const scenarios = {
     client(onEdge, "reader").open_receiver("news");
     produce(client(senders, "writer"), "news", 200);
     await openTab("Links");
-    await page.getByRole("searchbox").fill("news");
+    await region("Links").getByRole("searchbox").fill("news");
     await page.getByRole("row", { name: /reader.*Flowing/ }).waitFor();
     await page.getByRole("row", { name: /writer.*Flowing/ }).waitFor();
     assert.equal(await page.getByRole("row", { name: /news/ }).count(), 2);

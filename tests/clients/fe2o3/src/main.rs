@@ -277,7 +277,8 @@ async fn run(scenario: &str, peer: Peer) -> Verdict {
     }
 }
 
-#[tokio::main]
+// On several threads, fe2o3-amqp 0.18 can miss a flow that arrives between its credit check and its wait.
+#[tokio::main(flavor = "current_thread")]
 async fn main() {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let [scenario, host, port, address] = &words[..] else {
