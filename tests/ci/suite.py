@@ -17,7 +17,7 @@ import time
 from collections import Counter, deque
 from dataclasses import dataclass
 
-from project import ROOT, TARGET, cargo, output
+from project import ROOT, TARGET, Json, cargo, output
 
 CLIENTS = r"^system::(cases_(delivery|link|session)|clients_(distribution|events|interop))::"
 # Variant: the tests to repeat, and the command to run them under.
@@ -128,12 +128,17 @@ def list_tests(binary: str, program: str) -> list[Test]:
     ]
 
 
-def build(profile: str, binaries: list[str]) -> list[Test]:
+def compile_targets(profile: str, command: str, *arguments: str) -> list[Json]:
     if profile == "release-fast":
         os.environ["RUSTC_WORKSPACE_WRAPPER"] = str(ROOT / "tests/ci/rustc-wrapper")
-    targets = ["--lib" if binary == "ringway" else f"--test={binary}" for binary in binaries]
-    messages = cargo("test", "--no-run", f"--profile={profile}", *targets)
+    messages = cargo(command, f"--profile={profile}", *arguments)
     os.environ.pop("RUSTC_WORKSPACE_WRAPPER", None)
+    return messages
+
+
+def build(profile: str, binaries: list[str]) -> list[Test]:
+    targets = ["--lib" if binary == "ringway" else f"--test={binary}" for binary in binaries]
+    messages = compile_targets(profile, "test", "--no-run", *targets)
     programs = {
         message["target"]["name"]: message["executable"]
         for message in messages
@@ -141,6 +146,14 @@ def build(profile: str, binaries: list[str]) -> list[Test]:
     }
     # Reversed, `system` and `stress` come early, and short tests fill the time that theirs spend waiting.
     return [test for binary in sorted(programs, reverse=True) for test in list_tests(binary, programs[binary])]
+
+
+def with_jitter(tests: list[Test], profile: str) -> list[Test]:
+    """Return the tests that do not measure time, set up to run with random delays."""
+    messages = compile_targets(profile, "build", "--example=jitter")
+    library = next(file for message in messages for file in message.get("filenames", []) if "libjitter" in file)
+    wrapper = ["env", f"LD_PRELOAD={library}"]
+    return [Test(test.name, wrapper + test.command) for test in tests if not re.search(EXCLUSIVE, test.name)]
 
 
 def set_environment() -> None:
@@ -158,6 +171,8 @@ def main() -> int:
     parser.add_argument("--binary", action="append", help="build only this test binary (ringway: the unit tests)")
     parser.add_argument("--profile", default="release-fast", help="the Cargo profile")
     parser.add_argument("--quick", action="store_true", help="leave out load tests, simulations and variants")
+    parser.add_argument("--repeat", type=int, default=1, help="run each test this often; every run must pass")
+    parser.add_argument("--jitter", action="store_true", help="delay threads at random, to expose races")
     parser.add_argument("--no-run", action="store_true", help="only build")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
@@ -167,6 +182,9 @@ def main() -> int:
         return 0
     tests = [test for test in tests if re.search(options.pattern, test.name)]
     tests = [test for test in tests if not (options.quick and re.search(NOT_QUICK, test.name))]
+    if options.jitter:
+        tests = with_jitter(tests, options.profile)
+    tests *= options.repeat
     set_environment()
     results = run([test for test in tests if not re.search(EXCLUSIVE, test.name)], CORES, 6 * CORES)
     results += run([test for test in tests if re.search(EXCLUSIVE, test.name)], 1, 1)
