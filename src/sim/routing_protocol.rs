@@ -133,6 +133,10 @@ pub fn run(seed: u64, routers: usize, faults: usize) {
     // Advertisements can be lost until the routes agree. They are repeated within the refresh interval and a tick.
     network.advance(Duration::from_secs(11));
     network.check_capacities(seed);
+    for _ in 0..3 {
+        let owner = network.pick_router();
+        network.check_announcement(owner, seed);
+    }
     // Nothing converges with lying routers, but the shards must still get consistent updates.
     network.corruption_percent = 20;
     for _ in 0..if is_lossy { faults } else { 0 } {
@@ -332,6 +336,41 @@ impl Network {
                 }
             }
         }
+    }
+
+    /// Adds an address in a stable network. A router that learned it before its next hop would have its messages released.
+    fn check_announcement(&mut self, owner: usize, seed: u64) {
+        let key: Arc<str> = format!("M0new{}", self.serial).into();
+        self.routers[owner].addresses.insert(key.clone());
+        let delta = AddressDelta { key: key.clone(), change: AddressChange::Added(None) };
+        self.tell(owner, NetworkEvent::LocalAddresses(vec![delta]));
+        // Too short for a router that missed the update to recover by asking for the list.
+        for _ in 0..2000 {
+            self.advance(Duration::from_micros(100));
+            let target = &self.routers[owner];
+            let knows = |router: &Router| {
+                let index = router.table.index_of(&target.id);
+                router.id == target.id
+                    || index.is_some_and(|index| router.remote_addresses.contains(&(index, key.clone())))
+            };
+            let mut is_complete = true;
+            for (number, router) in self.routers.iter().enumerate() {
+                let Some(route) = router.route_to(target) else { continue };
+                let [a, b] = self.links[route.connection.id.index as usize].ends;
+                let next_hop = &self.routers[a + b - number];
+                assert!(
+                    !knows(router) || knows(next_hop),
+                    "seed {seed}: {} knows {key} before {}",
+                    router.id,
+                    next_hop.id
+                );
+                is_complete &= knows(router);
+            }
+            if is_complete {
+                return;
+            }
+        }
+        panic!("seed {seed}: {key} did not reach every router");
     }
 
     /// Follows the next hops and returns their number.

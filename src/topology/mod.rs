@@ -7,6 +7,7 @@
 //!
 //! Invariants:
 //! - The shards hold addresses and capacities only for routers in their current route table.
+//! - With stable routes and no loss, a differential address update is applied only after a Ringway next hop applied it.
 //! - Any control message may be lost. Requests are repeated, and periodic messages reveal what was missed.
 //! - A malformed message changes no state.
 

@@ -66,9 +66,9 @@ impl Neighbors {
         }
     }
 
-    /// Whether the peer has sent a valid HELLO recently. Its other messages count only then.
-    pub(super) fn is_identified(&self, connection: NeighborConnection) -> bool {
-        self.links.get(&connection).is_some_and(|link| link.heard.is_some())
+    /// Returns the peer's id if it has sent a valid HELLO recently. Its other messages count only then.
+    pub(super) fn id(&self, connection: NeighborConnection) -> Option<&str> {
+        Some(&self.links.get(&connection)?.heard.as_ref()?.id)
     }
 
     /// Logs the first unusable message of a connection.

@@ -69,6 +69,8 @@ pub(super) struct Node {
     pub reverse_path: Option<NeighborConnection>,
     /// The neighbors that get this router's broadcasts from here.
     pub children: Vec<(Arc<str>, NeighborConnection)>,
+    /// The same for its address updates.
+    pub address_children: Vec<(Arc<str>, NeighborConnection)>,
     pub broadcasts: Broadcasts,
     pub addresses: RemoteAddresses,
     pub capacities: RemoteCapacities,
@@ -143,6 +145,7 @@ impl Nodes {
                 path: None,
                 reverse_path: None,
                 children: Vec::new(),
+                address_children: Vec::new(),
                 broadcasts: Broadcasts::default(),
                 addresses: RemoteAddresses::default(),
                 capacities: RemoteCapacities::default(),

@@ -42,6 +42,15 @@ pub(super) fn shortest_path_tree(graph: &Graph, root: usize) -> Vec<Step> {
     steps
 }
 
+/// Returns, for every vertex that `root` reaches, the neighbor of `root` on the shortest path there.
+pub(super) fn first_hops(graph: &Graph, root: usize) -> Vec<Option<usize>> {
+    let mut hops = vec![None; graph.len()];
+    for step in shortest_path_tree(graph, root) {
+        hops[step.vertex] = hops[step.parent].or(Some(step.vertex));
+    }
+    hops
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -51,7 +51,7 @@ impl Topology {
             self.neighbors.handle_hello(connection, sender, seen, now, &mut self.output);
             self.update_adjacencies(now);
         }
-        if !self.neighbors.is_identified(connection)
+        if self.neighbors.id(connection).is_none()
             || envelope.hops() as usize > ROUTERS_MAX
             || envelope.has_visited(&self.settings.id)
             || !self.identify(sender, now)
@@ -63,10 +63,20 @@ impl Topology {
         }
         match (transit, body) {
             (Some(id), _) => self.output.forward(envelope, self.connection_to(id)),
+            (None, Some(Body::AddressChanges { .. })) if self.has_bypassed_next_hop(connection, envelope) => {}
             (None, Some(body)) => self.handle_body(envelope, body, now),
             (None, None) => self.relay_broadcast(envelope),
         }
         Ok(())
+    }
+
+    /// Returns whether an address update came another way than through the next hop to its sender, which may then not
+    /// know the addresses yet and would release messages for them. A Ringway next hop sends a copy once it does.
+    fn has_bypassed_next_hop(&self, connection: NeighborConnection, envelope: &Envelope<'_>) -> bool {
+        let route = self.table.index_of(envelope.sender.id).and_then(|index| self.table.route(index));
+        let next_hop = route.and_then(|route| self.table.route(route.next_hop));
+        envelope.destination == Destination::All
+            && next_hop.is_some_and(|hop| hop.is_ringway && self.neighbors.id(connection) != Some(&hop.id))
     }
 
     /// Records the sender and detects its restart. Returns `false` if its message must be ignored.
@@ -215,7 +225,8 @@ impl Topology {
     /// Forwards a broadcast along its sender's shortest-path tree.
     fn relay_broadcast(&mut self, envelope: &Envelope<'_>) {
         if let (Destination::All, Some(node)) = (envelope.destination, self.nodes.get(envelope.sender.id)) {
-            let unvisited = node.children.iter().filter(|(id, _)| !envelope.has_visited(id));
+            let children = if envelope.opcode == "MAU" { &node.address_children } else { &node.children };
+            let unvisited = children.iter().filter(|(id, _)| !envelope.has_visited(id));
             self.output.forward(envelope, unvisited.map(|(_, connection)| *connection));
         }
     }

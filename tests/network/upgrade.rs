@@ -1,6 +1,6 @@
 //! Replacing the routers of a running qdrouterd network. Needs `$QDROUTERD`; also runs `$QDSTAT` if that is set.
 
-use crate::harness::{check_all_traffic, Clients, Load, Node, Program};
+use crate::harness::{check_all_traffic, connector, Clients, Load, Node, Program};
 use ringway::outcome::StateKind::Accepted;
 use std::process::Command;
 
@@ -61,4 +61,29 @@ fn qdrouterd_releases_nothing_for_a_router_that_has_just_joined() {
     clients.receiver(joined.port, Some("work"), 10);
     senders.into_iter().for_each(|sender| clients.flush(sender));
     assert_eq!(senders.map(|sender| clients[sender].count(Accepted)), [20; 2]);
+}
+
+#[test]
+fn new_addresses_work_at_once_where_paths_differ_by_direction() {
+    let Some(qdrouterd) = Program::qdrouterd() else { return };
+    // S reaches A through X, and A reaches S through N.
+    for old in ["S", "X", "A"] {
+        let start = |id, links: &[(&Node, u32)]| {
+            let link = |(to, cost): &(&Node, u32)| connector(to.router_port, &format!("inter-router; cost: {cost}"));
+            let program = if id == old { qdrouterd } else { Program::Ringway(2) };
+            Node::start(program, "interior", id, &links.iter().map(link).collect::<String>())
+        };
+        let s = start("S", &[]);
+        let (x, n) = (start("X", &[(&s, 1)]), start("N", &[(&s, 2)]));
+        let a = start("A", &[(&x, 2), (&n, 1)]);
+        check_all_traffic(&a, &[&s, &x, &n]);
+        let mut clients = Clients::default();
+        for address in ["one", "two", "three"] {
+            let sender = clients.sender(a.port, Some(address));
+            clients.queue(sender, None, 20);
+            clients.receiver(s.port, Some(address), 10);
+            clients.flush(sender);
+            assert_eq!(clients[sender].count(Accepted), 20, "with qdrouterd as {old}");
+        }
+    }
 }

@@ -328,7 +328,8 @@ impl Clients {
     fn describe(&self) -> String {
         let line = |link: &LinkState| {
             let counts = [link.queue.len(), link.sent as usize, link.outcomes.len(), link.received.len()];
-            format!("{:?} ended={} [queued, sent, settled, received]={counts:?}\n", link.address, link.is_ended)
+            let (address, ended, last) = (&link.address, link.is_ended, link.outcomes.values().last());
+            format!("{address:?} ended={ended} [queued, sent, settled, received]={counts:?} last outcome={last:?}\n")
         };
         self.links.iter().take(10).map(line).collect()
     }
